@@ -31,7 +31,7 @@ planted() { "$bin/python" -m pytest -m deep tests/system/nemesis; }
 nemesis() {
     "$bin/raftfs-nemesis" --nodes 3 --duration 180 --seed 1 &&
         "$bin/raftfs-nemesis" --nodes 3 --duration 5 --faults fill-store && # alone, so that no restart helps
-        "$bin/raftfs-nemesis" --nodes 5 --duration 60 --seed 1 &&
+        "$bin/raftfs-nemesis" --nodes 5 --duration 60 --seed 2 && # an even seed forces state snapshots
         "$bin/raftfs-nemesis" --nodes 3 --duration 180 # with a new random seed
 }
 

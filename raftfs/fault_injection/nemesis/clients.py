@@ -19,6 +19,7 @@ import aiohttp
 
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingClient, TargetServers
+from raftfs.fault_injection.nemesis.s3_reads import S3Gateways, S3Reader
 
 OPERATIONS_PER_DIR: Final = 300
 _THINK_TIME_S: Final[dict[str, float]] = {"register": 0.04, "files": 0.04, "large": 1.5}
@@ -27,6 +28,9 @@ _LARGE_WRITES_MAX: Final = 60
 
 _FILE_NAMES: Final = ("a", "b", "c", "d")
 _MKDIR_S_MAX: Final = 60.0
+_S3_THINK_TIME_S: Final = 0.05
+_S3_READ_WEIGHTS: Final[dict[str, int]] = {"register": 10, "files": 10, "large": 1}
+_S3_FINAL_ATTEMPTS: Final = 5
 
 WorkDirKind = Literal["register", "files", "large"]
 WORKDIR_KINDS: Final[tuple[WorkDirKind, ...]] = ("register", "register", "files", "large")
@@ -59,6 +63,10 @@ class Workload:
     def start(self) -> None:
         self._tasks = [asyncio.create_task(self._run_client(number)) for number in range(self._count)]
 
+    def start_s3_readers(self, gateways: S3Gateways) -> None:
+        """After ``start``, add one client for each gateway. They only read, so a gateway that hangs delays no write."""
+        self._tasks += [asyncio.create_task(self._run_s3_reader(gateways, name)) for name in gateways.urls]
+
     async def stop(self) -> None:
         """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed."""
         for task in self._tasks:
@@ -80,6 +88,34 @@ class Workload:
                         await client.execute(h.Read(path), only=node)
         finally:
             await client.close()
+
+    async def find_unavailable_gateways(self, gateways: S3Gateways) -> list[str]:
+        """Read the newest files through every gateway, and return those that keep failing."""
+        reader = S3Reader("last", gateways, self.results, random.Random(f"last-s3/{self._seed}"))
+
+        async def read(path: str, gateway: str) -> bool:
+            for _ in range(_S3_FINAL_ATTEMPTS):
+                if await reader.read(path, gateway):
+                    return True
+            return False
+
+        paths = [path for workdir in self._active_dirs.values() for path in workdir.files]
+        try:
+            return [name for name in gateways.urls if not all([await read(path, name) for path in paths])]
+        finally:
+            await reader.close()
+
+    async def _run_s3_reader(self, gateways: S3Gateways, name: str) -> None:
+        rng = random.Random(f"client/{self._seed}/{name}")
+        reader = S3Reader(name, gateways, self.results, rng)
+        try:
+            while True:
+                await asyncio.sleep(rng.expovariate(1 / _S3_THINK_TIME_S) * self._think_factor)
+                if workdirs := list(self._active_dirs.values()):
+                    (workdir,) = rng.choices(workdirs, [_S3_READ_WEIGHTS[each.kind] for each in workdirs])
+                    await reader.read(rng.choice(workdir.files), name)
+        finally:
+            await reader.close()
 
     async def _run_client(self, number: int) -> None:
         rng = random.Random(f"client/{self._seed}/{number}")

@@ -50,6 +50,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         folder=args.dir,
         keep=args.keep,
         node_script=args.node_script,
+        gateway_script=args.gateway_script,
     )
     return run_and_report("nemesis", lambda: run(options), format_json_report if args.json else format_text_report)
 
@@ -115,6 +116,7 @@ def _build_parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--node-script", type=Path, help="Python file to run instead of each node, for testing the nemesis itself"
     )
+    parser.add_argument("--gateway-script", type=Path, help="Python file to run instead of each S3 gateway, likewise")
     parser.add_argument("--cleanup", action="store_true", help="remove what crashed runs left behind, and exit")
     parser.add_argument("--judge", type=Path, metavar="FILE", help="check the history saved in this file, and exit")
     return parser
@@ -149,8 +151,11 @@ def format_text_report(report: Report) -> str:
     lines += [f"  {line}" for line in report.schedule]
     counts = ", ".join(f"{report.outcomes.get(kind, 0)} {kind}" for kind in ("ok", "fail", "unknown"))
     lines.append(f"operations: {counts}; responses to individual attempts: {report.answers}")
+    counts = ", ".join(f"{report.outcomes.get(f'S3 {kind}', 0)} {kind}" for kind in ("ok", "fail"))
+    lines.append(f"S3 reads: {counts}; local reads, and reasons for the others: {report.local_reads}")
     lines.append(
-        f"{report.terms} terms, {report.states_compared} state comparisons, {report.parts} parts of the history checked"
+        f"{report.terms} terms, {report.snapshots} state snapshots installed, {report.states_compared} state "
+        f"comparisons, {report.parts} parts of the history checked"
     )
     lines += [f"COMPLAINT: {complaint}" for complaint in report.complaints[:_COMPLAINTS_SHOWN_MAX]]
     if (more := len(report.complaints) - _COMPLAINTS_SHOWN_MAX) > 0:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -15,6 +16,7 @@ from raftfs.fault_injection.nemesis.network import HUB, DropRule, NamespaceNetwo
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.schedule import CLOCK_STEPS_S, Fault, FaultKind
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
+from raftfs.testing.processes import Process
 
 READY_S_MAX: Final = 20.0
 _RESET_INTERVAL_S: Final = 0.3
@@ -23,6 +25,7 @@ _RATES_KBIT_PER_S: Final = (2_000, 20_000, 100_000)
 _ONE_WAY_DELAYS_S: Final = (0.01, 0.05, 0.15)
 
 _CLOCK_POLL_S: Final = 0.5
+_WORKER_POLL_S: Final = 0.2
 
 
 class Nemesis:
@@ -33,6 +36,7 @@ class Nemesis:
         self._membership = MembershipFaults(servers, observer)
         self._full_store = FullStoreFault(servers)
         self._clock_complaints: list[str] = []
+        self._worker_complaints: list[str] = []
         self._steps_seen, self._steps_unseen = 0, 0
         self.injected: Counter[str] = Counter()
         self.log: list[str] = []
@@ -41,6 +45,7 @@ class Nemesis:
     def complaints(self) -> list[str]:
         """Messages that describe the errors observed during faults, and the faults that had no effect."""
         found = [*self._membership.complaints, *self._full_store.complaints, *self._clock_complaints]
+        found += self._worker_complaints
         if self.injected["replace"] and not self._membership.rejections:
             found.append("members were emptied, and not one was seen to be refused under its old name")
         if self._steps_unseen and not self._steps_seen:
@@ -74,6 +79,8 @@ class Nemesis:
             "clocks": self._step_all_clocks,
             "rolling-restart": self._rolling_restart,
             "kill-frontend": self._kill_and_restart_frontend,
+            "kill-worker": self._kill_workers,
+            "freeze-worker": self._freeze_workers,
             "transfer": self._transfer_leadership,
             "replace": self._replace_member,
             "grow-and-shrink": self._add_and_remove_member,
@@ -139,6 +146,37 @@ class Nemesis:
 
     async def _kill_and_restart_frontend(self, node: str, fault: Fault, rng: random.Random) -> str:
         return await self._kill_and_restart([rng.choice(FRONTENDS)], fault)
+
+    def _pick_workers(self, node: str, rng: random.Random) -> dict[str, Process]:
+        """Return one worker of a frontend and one of the gateway beside ``node``, by server, if those are running."""
+        gateways = [name for name, beside in self._servers.gateways.items() if beside == node]
+        running = {name: self._servers.workers(name) for name in [rng.choice(FRONTENDS), *gateways]}
+        return {name: rng.choice(workers) for name, workers in running.items() if workers}
+
+    async def _kill_workers(self, node: str, fault: Fault, rng: random.Random) -> str | None:
+        victims = self._pick_workers(node, rng)
+        known = {worker for name in victims for worker in self._servers.workers(name)}
+        for worker in victims.values():
+            self._servers.kill_worker(worker)
+        for name in victims:
+            try:
+                async with asyncio.timeout(READY_S_MAX):
+                    while known.issuperset(self._servers.workers(name)):  # noqa: ASYNC110
+                        await asyncio.sleep(_WORKER_POLL_S)
+            except TimeoutError:
+                self._worker_complaints.append(f"a killed worker of {name} was not replaced in {READY_S_MAX:g} s")
+        return f"SIGKILL to a worker of {' '.join(victims)}" if victims else None
+
+    async def _freeze_workers(self, node: str, fault: Fault, rng: random.Random) -> str | None:
+        victims = self._pick_workers(node, rng)
+        for worker in victims.values():
+            worker.send(signal.SIGSTOP)
+        try:
+            await asyncio.sleep(fault.duration_s)
+        finally:
+            for worker in victims.values():
+                worker.send(signal.SIGCONT)
+        return f"SIGSTOP to a worker of {' '.join(victims)}" if victims else None
 
     # Membership
 

@@ -60,9 +60,11 @@ def check_prerequisites() -> None:
     """Raise CannotRun, with a hint, if the user is not root or a required program is missing."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root: run it with sudo")
-    missing = [program for program in ("ip", "nft", "ss", "tc", "mount") if shutil.which(program) is None]
+    missing = [program for program in ("ip", "nft", "ss", "tc", "mount", "nsenter") if shutil.which(program) is None]
     if missing:
-        raise CannotRun(f"no {' and no '.join(missing)} here; on Debian: apt install iproute2 nftables mount")
+        raise CannotRun(
+            f"no {' and no '.join(missing)} here; on Debian: apt install iproute2 nftables mount util-linux"
+        )
     find_libfaketime()
 
 

@@ -66,6 +66,10 @@ class NamespaceNetwork:
         """Return the command prefix that runs a command in the namespace of ``host``."""
         return ["ip", "netns", "exec", self.namespace_name(host)]
 
+    def nsenter_prefix(self, host: str) -> list[str]:
+        """Like ``netns_exec_prefix``, but the command also sees the file systems that are mounted later."""
+        return ["nsenter", f"--net=/run/netns/{self.namespace_name(host)}"]
+
     def enter_hub_namespace(self) -> AbstractContextManager[None]:
         """Return a context manager that moves this thread into the hub namespace. Enter it before starting threads."""
         return self._enter_namespace(HUB)

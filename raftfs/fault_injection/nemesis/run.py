@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.faults import Nemesis
@@ -17,7 +17,7 @@ from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from raftfs.fault_injection.nemesis.replica_count import find_missing_replicas
 from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, Fault, FaultKind, generate_schedule
-from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
+from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, SMALL_LOG_OPTIONS, ServerProcesses
 from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
 
 _FAULT_TAIL_S_MAX: Final = 600.0
@@ -25,14 +25,14 @@ _FAULT_TAIL_S_MAX: Final = 600.0
 
 _SUCCESSES_PER_S_MIN: Final = 2.0
 
-_SMALL_RESERVE_OPTIONS: Final = {**NODE_OPTIONS, "reserve_bytes": 12 * 1024 * 1024}
+_SMALL_RESERVE_BYTES: Final = 12 * 1024 * 1024
 """The reserve is smaller than the live data of a pack, so that reclaiming space cannot rely on it alone."""
 
 
 @dataclass(frozen=True)
 class Options:
     """The options of a nemesis run. ``folder`` receives the logs and the history; by default it is a temporary
-    directory that is removed after a clean run. For ``node_script``, see ``ServerProcesses``."""
+    directory that is removed after a clean run. For the scripts, see ``ServerProcesses``."""
 
     seed: int
     duration_s: float = 180.0
@@ -42,6 +42,7 @@ class Options:
     folder: Path | None = None
     keep: bool = False
     node_script: Path | None = None
+    gateway_script: Path | None = None
 
 
 def run(options: Options) -> Report:
@@ -59,7 +60,15 @@ def run(options: Options) -> Report:
             disks = {name: TmpfsDisk(claim.directory / name) for name in [*names, spare]}
             roots = {name: disk.mountpoint for name, disk in disks.items()}
             servers = ServerProcesses(
-                folder, network, roots, options.node_script, spare=spare, disks=disks, options=_SMALL_RESERVE_OPTIONS
+                folder,
+                network,
+                roots,
+                options.node_script,
+                spare=spare,
+                disks=disks,
+                options=_node_options(options.seed),
+                has_gateways=True,
+                gateway_script=options.gateway_script,
             )
             try:
                 report = asyncio.run(_run_trial(options, network, servers))
@@ -83,6 +92,12 @@ def run(options: Options) -> Report:
     finally:
         claim.release()
         clean_up(claim.run_id)
+
+
+def _node_options(seed: int) -> dict[str, Any]:
+    """With an even seed, the log is so short that a partitioned or frozen node has to install a state snapshot."""
+    options = NODE_OPTIONS if seed % 2 else SMALL_LOG_OPTIONS
+    return {**options, "reserve_bytes": _SMALL_RESERVE_BYTES}
 
 
 async def _run_trial(options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> Report:

@@ -28,6 +28,8 @@ FaultKind = Literal[
     "clocks",
     "rolling-restart",
     "kill-frontend",
+    "kill-worker",
+    "freeze-worker",
     "transfer",
     "replace",
     "grow-and-shrink",
@@ -61,6 +63,8 @@ _DURATION_RANGES_S: Final[dict[FaultKind, tuple[float, float]]] = {
     "clocks": (1.0, 4.0),
     "rolling-restart": (1.0, 1.0),  # as long as the restarts take
     "kill-frontend": (0.2, 3.0),
+    "kill-worker": (0.5, 0.5),  # as long as its replacement takes
+    "freeze-worker": (1.0, 4.0),
     "transfer": (0.5, 0.5),  # as long as it takes
     "replace": (1.0, 4.0),  # how long the member is rejected; replacing it takes longer
     "grow-and-shrink": (1.0, 5.0),  # how long the new member votes

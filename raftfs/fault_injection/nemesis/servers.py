@@ -1,4 +1,5 @@
 """The nodes and frontends of a run, each a process in its own network namespace. Nodes also have their own clocks.
+An S3 gateway shares the namespace of the node whose files it reads, and keeps running when that node is down.
 
 A server that exits unexpectedly is recorded and restarted, as a supervisor would do.
 """
@@ -7,6 +8,7 @@ from __future__ import annotations
 
 import math
 import random
+import re
 import signal
 import sys
 import threading
@@ -28,11 +30,14 @@ from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, sp
 FRONTENDS: Final = ("f1", "f2")
 _CLIENT_PORT: Final = 7401
 _PEER_PORT: Final = 7411
+_S3_PORT: Final = 7410
+_WORKERS: Final = 2  # of each frontend and gateway
 _STOP_S_MAX: Final = 15.0
 _FULL_DISK_GRACE_S: Final = 3.0
 """How long after a full disk has been freed a node's exit is still attributed to it."""
 _LOG_TAIL_LINES: Final = 25
 _SPARE_CHANCE: Final = 0.03
+_WORKER_PROBLEM: Final = re.compile(r"worker \d+ \(pid (?P<pid>\d+)\) (exited|was killed)|internal error|is corrupt")
 
 NODE_OPTIONS: Final[dict[str, Any]] = {
     "insecure": True,
@@ -42,6 +47,13 @@ NODE_OPTIONS: Final[dict[str, Any]] = {
 }
 """Short periods, so that chunks are deleted and fetched again during a run."""
 
+SMALL_LOG_OPTIONS: Final[dict[str, Any]] = {
+    **NODE_OPTIONS,
+    "journal_segment_bytes": 64 * 1024,
+    "journal_segments_kept": 2,
+}
+"""Small log segments, so that a run has many new files, database checkpoints and state snapshots."""
+
 
 class ServerProcesses:
     """All server processes of a run.
@@ -49,7 +61,8 @@ class ServerProcesses:
     ``roots`` maps each node, a host of ``network``, to the parent of its data directory. FRONTENDS are hosts too. The
     cluster starts with all nodes except ``spare``, which may be added later. ``nodes`` are the current members, which
     faults can target. ``disks`` can be filled and wiped. ``node_script`` is a Python file that runs instead of
-    ``raftfs``, to test that the nemesis detects a broken node.
+    ``raftfs``, to test that the nemesis detects a broken node; ``gateway_script`` is the same for the gateways.
+    ``gateways`` maps each S3 gateway to its node. With ``has_gateways``, every initial node has one.
     """
 
     def __init__(
@@ -62,16 +75,23 @@ class ServerProcesses:
         spare: str | None = None,
         disks: Mapping[str, TmpfsDisk] | None = None,
         options: Mapping[str, Any] = NODE_OPTIONS,
+        has_gateways: bool = False,
+        gateway_script: Path | None = None,
     ) -> None:
         self.directory, self.network, self.spare = directory, network, spare
         self.initial_nodes = [name for name in roots if name != spare]
         self.nodes = list(self.initial_nodes)
         self.urls = {name: f"http://{network.addresses[name]}:{_CLIENT_PORT}" for name in [*roots, *FRONTENDS]}
         self.peers = {name: f"{network.addresses[name]}:{_PEER_PORT}" for name in roots}
+        self.gateways = {f"s3-{node}": node for node in self.initial_nodes if has_gateways}
+        for name, node in self.gateways.items():
+            self.urls[name] = f"http://{network.addresses[node]}:{_S3_PORT}"
         self.wipe_counts: Counter[str] = Counter()
         self.crashes: list[str] = []
         self._roots, self._disks, self._options = roots, disks or {}, options
         self._node_script = node_script
+        self._gateway_script = gateway_script
+        self._killed_workers: set[int] = set()
         self._exit_pipe = ParentExitPipe()
         self._processes: dict[str, Process] = {}
         self._stopped: set[str] = set(self.urls)
@@ -79,7 +99,7 @@ class ServerProcesses:
         self._clock_offsets_s: dict[str, int] = {}
         self._start_lock = threading.RLock()
         self._full_until: dict[str, float] = {}
-        for name in self.urls:
+        for name in [*roots, *FRONTENDS]:
             self._write_config(name)
             if name in self.peers:
                 self.set_clock_offset(name, 0)
@@ -92,8 +112,13 @@ class ServerProcesses:
 
     @property
     def names(self) -> list[str]:
-        """The names of all servers that should currently be running."""
+        """The names of the members and frontends. Each is a host of the network, and serves the HTTP API."""
         return [*self.nodes, *FRONTENDS]
+
+    @property
+    def all_names(self) -> list[str]:
+        """The names of all servers that should currently be running."""
+        return [*self.names, *self.gateways]
 
     def pick_server(self, rng: random.Random) -> str:
         """Return a random member or frontend, or occasionally the spare node even if it is a non-member."""
@@ -112,13 +137,41 @@ class ServerProcesses:
                 self._processes[name] = self._spawn(name)
 
     def _spawn(self, name: str) -> Process:
-        kind, program = ("node", self._node_command(name)) if name in self.peers else ("frontend", raftfs_command())
-        return spawn(
-            [kind, "run", "--config", str(self._config_file(name))],
-            log=self.log_path(name),
-            exit_pipe=self._exit_pipe,
-            program=[*self.network.netns_exec_prefix(name), *program],
-        )
+        if name in self.gateways:
+            program = [*self.network.nsenter_prefix(self.gateways[name]), *_raftfs_or(self._gateway_script)]
+            arguments = self._gateway_arguments(name)
+        elif name in self.peers:
+            program = [*self.network.netns_exec_prefix(name), *self._node_command(name)]
+            arguments = ["node", "run", "--config", str(self._config_file(name))]
+        else:
+            program = [*self.network.netns_exec_prefix(name), *raftfs_command()]
+            arguments = ["frontend", "run", "--config", str(self._config_file(name)), f"--workers={_WORKERS}"]
+        return spawn(arguments, log=self.log_path(name), exit_pipe=self._exit_pipe, program=program)
+
+    def _gateway_arguments(self, name: str) -> list[str]:
+        listen = self.urls[name].removeprefix("http://")
+        endpoints = ",".join(self.urls[node] for node in self.initial_nodes)
+        data_dir = self._roots[self.gateways[name]] / "data"
+        options = [f"--listen={listen}", f"--endpoint={endpoints}", f"--node-data-dir={data_dir}"]
+        return ["s3", "run", "--insecure", f"--workers={_WORKERS}", *options]
+
+    def workers(self, name: str) -> list[Process]:
+        """Return the running workers of a frontend or gateway."""
+        return self._processes[name].children()
+
+    def kill_worker(self, worker: Process) -> None:
+        self._killed_workers.add(worker.pid)
+        worker.send(signal.SIGKILL)
+
+    def find_worker_problems(self) -> list[str]:
+        """Return the log lines about workers that failed by themselves, which their supervisors otherwise hide."""
+        problems = []
+        for name in self._processes.keys() - self.peers.keys():
+            for line in self.log_path(name).read_text(encoding="utf-8", errors="replace").splitlines():
+                found = _WORKER_PROBLEM.search(line)
+                if found and int(found["pid"] or 0) not in self._killed_workers:
+                    problems.append(f"{name} logged: {line}")
+        return problems
 
     def kill(self, names: Sequence[str]) -> None:
         """Send SIGKILL to all named servers, and then wait until they have exited."""
@@ -195,16 +248,23 @@ class ServerProcesses:
         return self._clock_offsets_s[name]
 
     def restart_crashed_servers(self) -> None:
-        """Restart servers that exited unexpectedly, and record them unless a full disk explains the exit."""
+        """Restart servers that exited unexpectedly, and record them unless a fault explains the exit."""
         for name in list(self._processes):
             with self._start_lock:  # not while another thread starts the server
                 process = self._processes[name]
                 if name in self._stopped or process.alive:
                     continue
                 process.wait_gone(0)
-                if time.monotonic() > self._full_until.get(name, -math.inf):
+                had_full_disk = time.monotonic() <= self._full_until.get(name, -math.inf)
+                if not had_full_disk and not self._lost_worker_at_startup(name):
                     self.crashes.append(f"{name} ended by itself; the end of its log:\n{self.log_tail(name)}")
                 self.start(name)
+
+    def _lost_worker_at_startup(self, name: str) -> bool:
+        """A supervisor exits if a worker dies before all were ready."""
+        last_line = self.log_tail(name).rpartition("\n")[2]
+        found = _WORKER_PROBLEM.search(last_line)
+        return found is not None and int(found["pid"] or 0) in self._killed_workers
 
     def heal(self) -> None:
         """End all server faults: reset the clocks, free the disks, and resume or start every process."""
@@ -214,8 +274,13 @@ class ServerProcesses:
             self.set_clock_offset(name, 0)
         for process in self._processes.values():
             process.send(signal.SIGCONT)
-        for name in self.names:
+        for name in self.all_names:
             self.start(name)
+
+    def grep_node_logs(self, pattern: str) -> list[str]:
+        logs = [self.log_path(name) for name in self.peers if name in self._processes]
+        lines = (line for log in logs for line in log.read_text(encoding="utf-8", errors="replace").splitlines())
+        return [line for line in lines if re.search(pattern, line)]
 
     def log_tail(self, name: str) -> str:
         lines = self.log_path(name).read_text(encoding="utf-8", errors="replace").splitlines()
@@ -228,8 +293,7 @@ class ServerProcesses:
         self._exit_pipe.close()
 
     def _node_command(self, name: str) -> list[str]:
-        script = self._node_script
-        program = raftfs_command() if script is None else [sys.executable, "-P", str(script.resolve())]
+        program = _raftfs_or(self._node_script)
         return [*clock.faketime_command_prefix(find_libfaketime(), self._clock_file(name)), *program]
 
     def _clock_file(self, name: str) -> Path:
@@ -249,3 +313,7 @@ class ServerProcesses:
             values = {"id": name, "cluster_id": "nemesis", "data_dir": data_dir, **self._options, "members": members}
         self._config_file(name).write_text(tomli_w.dumps(values), encoding="utf-8")
         (FrontendConfig if name in FRONTENDS else NodeConfig).load(self._config_file(name))
+
+
+def _raftfs_or(script: Path | None) -> list[str]:
+    return raftfs_command() if script is None else [sys.executable, "-P", str(script.resolve())]

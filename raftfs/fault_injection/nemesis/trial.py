@@ -9,15 +9,19 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal
 
+from raftfs.client import AsyncClient
 from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.operations import ClientResults
+from raftfs.fault_injection.nemesis.s3_reads import ACCESS_KEY, LocalReadCounter, S3Gateways
 from raftfs.fault_injection.nemesis.servers import ServerProcesses
 
 RECOVERY_S_MAX: Final = 60.0
 """All servers must work again, and have the same state, within this time after the last fault."""
+
+NO_LOCAL_READS: Final = "no S3 read was local, which is too few for a verdict"
 
 _CRASH_POLL_S: Final = 1.0
 
@@ -26,7 +30,8 @@ Verdict = Literal["clean", "violated", "undecided"]
 
 @dataclass
 class Report:
-    """The result of a run. ``faults`` counts the injected faults, and ``claim`` is the run id in resource names."""
+    """The result of a run. ``faults`` counts the injected faults, and ``claim`` is the run id in resource names.
+    ``local_reads`` counts the S3 reads that were "local", and the others by the reason for their fallback."""
 
     seed: int
     duration_s: float
@@ -42,6 +47,8 @@ class Report:
     states_compared: int = 0
     claim: str = ""
     folder: str | None = None
+    snapshots: int = 0
+    local_reads: dict[str, int] = field(default_factory=dict)
 
     def as_json(self) -> dict[str, Any]:
         return asdict(self)
@@ -53,6 +60,7 @@ class FaultTrial(ABC):
     def __init__(self, report: Report, servers: ServerProcesses, workload: Workload) -> None:
         self.report, self.servers, self.workload = report, servers, workload
         self.observer = ClusterObserver(servers)
+        self._local_reads = LocalReadCounter({node: servers.urls[node] for node in servers.peers})
         self.is_aborted = False
         """True if the run stopped early on a violation. The cluster may never recover, so nothing waits for it."""
 
@@ -62,9 +70,10 @@ class FaultTrial(ABC):
             await self.start_servers()
             complaints += await self.wait_until_ready("at the start")
             if not complaints:
-                await self._run_workload_under_faults()
+                gateways = await self._create_s3_key()
+                await self._run_workload_under_faults(gateways)
                 if not self.is_aborted:
-                    complaints += await self._find_recovery_problems()
+                    complaints += await self._find_recovery_problems(gateways)
         finally:
             self.add_results_to_report()
             await self.observer.close()
@@ -72,8 +81,14 @@ class FaultTrial(ABC):
         return self.report
 
     async def start_servers(self) -> None:
-        for name in self.servers.names:
+        for name in self.servers.all_names:
             self.servers.start(name)
+
+    async def _create_s3_key(self) -> S3Gateways:
+        urls = self.servers.urls
+        async with AsyncClient([urls[node] for node in self.servers.nodes], deadline_s=RECOVERY_S_MAX) as fs:
+            secret = await fs.token_create(ACCESS_KEY, ["reader:/"], s3=True)
+        return S3Gateways({name: urls[name] for name in self.servers.gateways}, secret)
 
     @abstractmethod
     async def inject_faults(self) -> None:
@@ -87,12 +102,14 @@ class FaultTrial(ABC):
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         """Return a message for each way in which the run exercised too little to support a verdict."""
 
-    async def _run_workload_under_faults(self) -> None:
+    async def _run_workload_under_faults(self, gateways: S3Gateways) -> None:
         monitors = [
             asyncio.create_task(self.observer.run()),
+            asyncio.create_task(self._local_reads.run()),
             asyncio.create_task(self._keep_restarting_crashed_servers()),
         ]
         self.workload.start()
+        self.workload.start_s3_readers(gateways)
         try:
             await self.inject_faults()
         finally:
@@ -109,7 +126,7 @@ class FaultTrial(ABC):
             await asyncio.to_thread(self.servers.restart_crashed_servers)
             await asyncio.sleep(_CRASH_POLL_S)
 
-    async def _find_recovery_problems(self) -> list[str]:
+    async def _find_recovery_problems(self, gateways: S3Gateways) -> list[str]:
         """Return error messages unless all servers work again after the faults and have the same state."""
         complaints = await self.wait_until_ready("after the faults")
         complaints += await self.observer.wait_until_converged(RECOVERY_S_MAX)
@@ -117,11 +134,13 @@ class FaultTrial(ABC):
         await self.workload.read_all_files()
         if failed := self.workload.results.outcomes["fail"] - before:
             complaints.append(f"{failed} reads failed after the faults")
+        for name in await self.workload.find_unavailable_gateways(gateways):
+            complaints.append(f"reads through {name} failed after the faults; its log:\n{self.servers.log_tail(name)}")
         return complaints + await self.observer.find_term_stability_problems()
 
     async def wait_until_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
         """Wait for the named servers (default: all), and return an error message for each that is not ready in time."""
-        names = self.servers.names if names is None else names
+        names = self.servers.all_names if names is None else names
         ready = await asyncio.gather(*(self.observer.wait_until_ready(name, RECOVERY_S_MAX) for name in names))
         late = [name for name, is_ready in zip(names, ready, strict=True) if not is_ready]
         return [
@@ -131,6 +150,9 @@ class FaultTrial(ABC):
     def add_results_to_report(self) -> None:
         report, results = self.report, self.workload.results
         report.complaints += [*self.observer.violations, *self.servers.crashes, *results.anomalies]
+        report.complaints += self.servers.find_worker_problems()
+        report.snapshots = len(self.servers.grep_node_logs("installing the snapshot"))
+        report.local_reads = dict(sorted((+self._local_reads.totals).items()))
         report.outcomes, report.answers = dict(results.outcomes), dict(sorted(results.responses.items()))
         report.terms, report.states_compared = len(self.observer.terms), self.observer.states_compared
         history.save(results.history, self.servers.directory / "history.jsonl")
@@ -142,4 +164,6 @@ class FaultTrial(ABC):
         report.parts = verdict.parts
         report.complaints += [*map(str, verdict.violations), *revision_faults(results.history)[:5]]
         report.complaints += [] if self.is_aborted else self.find_coverage_gaps(results)
+        if not report.complaints and not report.local_reads.get("local"):
+            report.complaints.append(NO_LOCAL_READS)
         report.verdict = "violated" if report.complaints else "undecided" if verdict.undecided else "clean"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import re
 import shutil
 import tempfile
 import time
@@ -13,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.nemesis.clients import Workload
@@ -21,18 +20,12 @@ from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, 
 from raftfs.fault_injection.nemesis.membership import MembershipFaults
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
-from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
+from raftfs.fault_injection.nemesis.servers import FRONTENDS, SMALL_LOG_OPTIONS, ServerProcesses
 from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
 from raftfs.fault_injection.powercut.disk import PowerCutDisk, require_root_and_fuse
 from raftfs.server.consensus.log.term_file import TermFile
 
 NODES: Final = ("n1", "n2", "n3")
-SMALL_LOG_OPTIONS: Final[dict[str, Any]] = {
-    **NODE_OPTIONS,
-    "journal_segment_bytes": 64 * 1024,
-    "journal_segments_kept": 2,
-}
-"""Small log segments, so that a run has many new files, database checkpoints and state snapshots."""
 
 _FIRST_START_CUTS: Final = 3
 _FIRST_START_CHANGES_MAX: Final = 60
@@ -76,7 +69,9 @@ def run(options: PowerCutOptions) -> Report:
         network.up()
         with network.enter_hub_namespace():
             roots = {name: disk.mountpoint for name, disk in disks.items()}
-            servers = ServerProcesses(folder, network, roots, options.node_script, options=SMALL_LOG_OPTIONS)
+            servers = ServerProcesses(
+                folder, network, roots, options.node_script, options=SMALL_LOG_OPTIONS, has_gateways=True
+            )
             try:
                 report = asyncio.run(_run_trial(options, servers, disks))
             finally:
@@ -133,8 +128,8 @@ class _PowerCutTrial(FaultTrial):
         """Start the nodes, and cut the power several times during their first start."""
         for disk in self._disks.values():
             await asyncio.to_thread(disk.power_on)
-        for frontend in FRONTENDS:
-            self.servers.start(frontend)
+        for name in [*FRONTENDS, *self.servers.gateways]:
+            self.servers.start(name)
         for _ in range(_FIRST_START_CUTS):
             await self._schedule_power_cuts(NODES, _FIRST_START_CHANGES_MAX)
             await self._start_nodes(NODES)
@@ -248,18 +243,11 @@ class _PowerCutTrial(FaultTrial):
         super().add_results_to_report()
         report = self.report
         report.duration_s = round(time.monotonic() - self._started_s, 1)
-        snapshots = len(self._grep_server_logs(r"installing the snapshot"))
-        report.faults = {**dict(sorted(self._cut_counts.items())), "snapshots installed": snapshots}
+        report.faults = {**dict(sorted(self._cut_counts.items())), "snapshots installed": report.snapshots}
         report.schedule.append(f"in all: {dict(sorted(self._totals.items()))}")
         # Nodes can repair corruption from their peers, but a power cut must not cause any.
-        lines = self._grep_server_logs(r"damage|corrupt|rejoin")
+        lines = self.servers.grep_node_logs(r"damage|corrupt|rejoin")
         report.complaints += [f"a power cut was taken for damage: {line}" for line in lines[:_LOG_LINES_SHOWN_MAX]]
-
-    def _grep_server_logs(self, pattern: str) -> list[str]:
-        lines = (
-            line for name in NODES for line in self.servers.log_path(name).read_text(errors="replace").splitlines()
-        )
-        return [line for line in lines if re.search(pattern, line)]
 
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         found = []

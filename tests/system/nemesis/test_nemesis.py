@@ -15,6 +15,7 @@ import pytest
 from raftfs.fault_injection.nemesis import Options, Report, clock, run
 from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, find_libfaketime
 from raftfs.fault_injection.nemesis.schedule import FaultKind
+from raftfs.fault_injection.nemesis.trial import NO_LOCAL_READS
 
 BROKEN = Path(__file__).parent / "broken"
 
@@ -45,6 +46,18 @@ def test_nemesis_catches_a_broken_node(name: str, tmp_path: Path) -> None:
         if report.verdict == "violated" and not any("too few" in one for one in report.complaints):
             return
     pytest.fail("five runs did not catch it")
+
+
+def test_nemesis_catches_a_gateway_that_skips_the_read_barrier(tmp_path: Path) -> None:
+    script = BROKEN / "skipped_barrier.py"
+    report = run(Options(seed=1, duration_s=20, kinds=("freeze-worker",), folder=tmp_path, gateway_script=script))
+    assert any("no order explains" in one for one in report.complaints), report.complaints
+
+
+def test_run_without_local_reads_is_not_clean(tmp_path: Path) -> None:
+    script = BROKEN / "no_local_reads.py"
+    report = run(Options(seed=1, duration_s=10, kinds=("kill-worker",), folder=tmp_path, gateway_script=script))
+    assert (report.verdict, report.complaints) == ("violated", [NO_LOCAL_READS])
 
 
 def test_clock_step_changes_wall_time_but_not_monotonic_time(tmp_path: Path) -> None:

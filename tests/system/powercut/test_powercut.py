@@ -5,6 +5,7 @@ They need root and FUSE, and take minutes: ``scripts/deep.sh power``.
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,6 @@ def test_power_cuts_lose_nothing_while_chunks_move(tmp_path: Path) -> None:
 def test_power_cuts_catch_a_node_that_skips_an_fsync(name: str, tmp_path: Path) -> None:
     for seed in range(1, 6):  # the timing of cuts is random, so it may take more than one run
         report = _run(tmp_path, 6, BROKEN / f"{name}.py", seed)
-        if report.verdict == "violated" and not any("too little" in one for one in report.complaints):
+        if report.verdict == "violated" and not any(re.search("too little|too few", one) for one in report.complaints):
             return
     pytest.fail("five runs did not catch it")
