@@ -3,8 +3,8 @@
     python -m tests.mount.model_checking.checker --minutes 60
     python -m tests.mount.model_checking.checker --seed 17 --kind together
 
-It starts its own cluster and mounts. Each mismatch is printed with the operations that led to it. The exit status is
-the number of failed checks, at most 100.
+It starts its own cluster, whose frontend has two workers, and mounts that share a disk cache. Each mismatch is printed
+with the operations that led to it. The exit status is the number of failed checks, at most 100.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ import sqlite3
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import FrameType
 from typing import Final, NamedTuple
@@ -27,11 +27,13 @@ from typing import Final, NamedTuple
 from raftfs import Client, LocalCluster
 from tests.mount.conftest import MountProcess
 from tests.mount.model_checking.frozen_lock_holder import FrozenHolderCheck
+from tests.mount.model_checking.shared_cache import SharedCache, shared_cache
 from tests.mount.model_checking.single_mount import SingleMountCheck
 from tests.mount.model_checking.trace import Difference, fsync_directory
 from tests.mount.model_checking.two_mounts import TwoMountCheck
 
 _HANG_TIMEOUT_S: Final = 300
+_SEEDS_PER_CACHE_USE: Final = 10  # many seeds have only small files
 
 
 class MountPoints(NamedTuple):
@@ -40,6 +42,29 @@ class MountPoints(NamedTuple):
     here: Path
     there: Path
     writeback: Path
+
+
+class Deployment(NamedTuple):
+    fs: Client
+    mounts: list[MountProcess]
+    cache: SharedCache
+
+    @property
+    def mount_points(self) -> MountPoints:
+        return MountPoints(*(mounted.directory for mounted in self.mounts))
+
+
+@contextmanager
+def deploy(folder: Path) -> Iterator[Deployment]:
+    with ExitStack() as stack:
+        cluster = stack.enter_context(LocalCluster(nodes=1, workers=2, collect_period_s=0.2))  # compacts constantly
+        fs = stack.enter_context(cluster.client())
+        cache = stack.enter_context(shared_cache(folder / "cache"))
+        mounts = []
+        for name, options in {"here": cache.option, "there": cache.option, "late": f"writeback,{cache.option}"}.items():
+            mounts.append(MountProcess(folder / name, cluster.url, "-o", options))
+            stack.callback(mounts[-1].stop)
+        yield Deployment(fs, mounts, cache)
 
 
 def run_check(kind: str, seed: int, machines: MountPoints, local: Path) -> None:
@@ -81,14 +106,10 @@ def main(argv: Sequence[str]) -> int:
     signal.signal(signal.SIGALRM, _raise_on_hang)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
-        cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # compacts patches constantly
-        fs = stack.enter_context(cluster.client())
         os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the local copies of discarded writes
-        options = {"here": (), "there": (), "late": ("-o", "writeback")}
-        mounts = [MountProcess(folder / name, cluster.url, *given) for name, given in options.items()]
-        for mounted in mounts:
-            stack.callback(mounted.stop)
-        machines = MountPoints(*(mounted.directory for mounted in mounts))
+        deployment = stack.enter_context(deploy(folder))
+        fs, mounts, cache = deployment
+        machines = deployment.mount_points
         (folder / "local").mkdir()
         stack.enter_context(suppress(KeyboardInterrupt))
         while not tried or time.monotonic() < end_s:
@@ -105,7 +126,10 @@ def main(argv: Sequence[str]) -> int:
                     print(f"\n--kind {kind} --seed {seed}: {type(error).__name__}: {error}", flush=True)
             signal.alarm(0)
             tried += 1
-    print(f"{tried} seeds from {first} on, {failed} differences")
+    print(f"{tried} seeds from {first} on, {failed} differences, {cache.uses} uses of the disk cache seen")
+    if not cache.uses and tried >= _SEEDS_PER_CACHE_USE and arguments.seed is None and arguments.kind is None:
+        print("no read came from the disk cache, which is too few for a verdict")
+        failed += 1
     return min(failed, 100)
 
 

@@ -3,24 +3,33 @@ the checker accepts a correct file system and detects lost data."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.mount.model_checking.checker import CHECK_KINDS, MountPoints, run_check
+from tests.mount.conftest import skip_unless_mountable
+from tests.mount.model_checking.checker import CHECK_KINDS, MountPoints, deploy, run_check
 from tests.mount.model_checking.single_mount import SingleMountCheck
 from tests.mount.model_checking.trace import Difference
 from tests.mount.model_checking.two_mounts import TwoMountCheck
 from tests.support.stages import quick_first
 
 
+@pytest.fixture(scope="module")
+def mount_points(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MountPoints]:
+    skip_unless_mountable()
+    with deploy(tmp_path_factory.mktemp("checker")) as deployment:
+        yield deployment.mount_points
+
+
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", quick_first(2, range(40)))
 @pytest.mark.parametrize("kind", CHECK_KINDS)
 def test_random_operations_on_mounts_match_the_model(
-    mounts: tuple[Path, Path], late_mount: Path, tmp_path: Path, kind: str, seed: int
+    mount_points: MountPoints, tmp_path: Path, kind: str, seed: int
 ) -> None:
-    run_check(kind, seed, MountPoints(*mounts, late_mount), tmp_path)
+    run_check(kind, seed, mount_points, tmp_path)
 
 
 @pytest.fixture

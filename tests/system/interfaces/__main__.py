@@ -15,7 +15,9 @@ from pathlib import Path
 from tests.system.interfaces.faults import FAULT_KINDS
 from tests.system.interfaces.generation import Mix
 from tests.system.interfaces.operations import OPERATIONS
-from tests.system.interfaces.search import SHRINK_S, replay, search
+from tests.system.interfaces.search import CACHE_USES, LOCAL_READS, SHRINK_S, Report, replay, search
+
+_STEPS_PER_CACHE_USE = 2000  # it takes two reads of a large file through mounts
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -36,6 +38,14 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def _find_unused_paths(report: Report, mix: Mix) -> list[str]:
+    """Return what a run with all operations and sizes should have seen, but has not."""
+    if mix.only or mix.sizes:
+        return []
+    expected = [LOCAL_READS, CACHE_USES] if report.steps >= _STEPS_PER_CACHE_USE else [LOCAL_READS]
+    return [name for name in expected if not report.counts[name]]
+
+
 def main() -> int:
     arguments = parse_arguments()
     if arguments.replay:
@@ -49,8 +59,9 @@ def main() -> int:
     print(", ".join(f"{name} {count}" for name, count in sorted(report.counts.items())))
     print(f"{report.episodes} episodes, {report.steps} steps")
     if report.failure is None:
-        print("no difference")
-        return 0
+        unused = _find_unused_paths(report, mix)
+        print(f"no verdict: no {' and no '.join(unused)}" if unused else "no difference")
+        return 1 if unused else 0
     file = arguments.save or Path(tempfile.gettempdir()) / f"interfaces-{arguments.seed}.json"
     report.failure.save(file)
     print(f"{report.failure}\nto repeat it: python -m tests.system.interfaces --replay {file}")

@@ -1,8 +1,13 @@
-"""The processes under test: three nodes, a frontend, S3 and WebDAV gateways, two mounts and the command."""
+"""The processes under test: three nodes, a frontend, S3 and WebDAV gateways, two mounts and the command.
+
+The frontend and the gateways have two workers each. The S3 gateways read the files of a node, and the mounts share a
+disk cache. Environment variables select the first two, because the checker also runs release 0.2.0, which ignores them.
+"""
 
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -19,8 +24,9 @@ from botocore.config import Config
 from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing.ports import free_block
-from raftfs.testing.processes import raftfs_command, raftfs_environment
+from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
 from tests.mount.conftest import MountProcess
+from tests.mount.model_checking.shared_cache import SharedCache, shared_cache
 from tests.support.clusters import FAST_HOUSEKEEPING, SMALL_RESERVE_BYTES, wait_until
 from tests.support.processes import background_process
 
@@ -28,7 +34,10 @@ PATIENT_S = 120.0
 """The timeout of clients and gateways in a step without a fault. Reaching it is a difference."""
 IMPATIENT_S = 1.5
 """Their timeout in a step with a fault, so that a short outage reaches their error handling."""
+WORKERS = 2
+IS_OLDER_RELEASE = FORMAT_VERSION < 6
 _S3_KEY = "checker"
+_LOCAL_READS_SAMPLE = re.compile(rb'^raftfs_local_reads_total\{.*result="local".*\} [1-9]', re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -39,6 +48,7 @@ class Clients:
     fs: Client
     s3: Any
     webdav_url: str
+    gateway_pids: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -50,13 +60,28 @@ class Deployment:
     mounts: list[Path]
     command_server: subprocess.Popen[str]
     scratch: Path
+    cache: SharedCache | None = None
+
+    def has_local_reads(self) -> bool:
+        """Return True if a node has counted a local read since it started."""
+        metrics = (self.http.request("GET", f"{url}/metrics").data for url in self.cluster.node_urls.values())
+        return any(map(_LOCAL_READS_SAMPLE.search, metrics))
+
+    def supervisors(self) -> list[Process]:
+        """Return the servers with workers through which a step with a fault goes."""
+        (frontend,) = set(self.cluster.servers) - set(self.cluster.nodes)
+        found = [self.cluster.process(frontend), *map(Process.find, self.impatient.gateway_pids)]
+        assert all(found), "a frontend or gateway has exited"
+        return [process for process in found if process is not None]
 
 
 @contextmanager
 def deploy() -> Iterator[Deployment]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="interfaces-")))
-        stack.enter_context(_state_home(folder / "state"))
+        # Upload records and unsaved files are kept apart from those of the user.
+        stack.enter_context(_variable("XDG_STATE_HOME", str(folder / "state")))
+        stack.enter_context(_variable("RAFTFS_WORKERS", str(WORKERS)))
         command_server = stack.enter_context(start_command_server())
         cluster = LocalCluster(3, folder / "cluster", reserve_bytes=SMALL_RESERVE_BYTES, **FAST_HOUSEKEEPING)
         stack.enter_context(cluster)
@@ -65,31 +90,32 @@ def deploy() -> Iterator[Deployment]:
         fs.cluster_configure({"history_versions": 10_000})  # the model expects that no version expires
         secret = fs.token_create(_S3_KEY, ["admin:/"], s3=True)
         port = free_block()
-        patient = _start_clients(stack, cluster, secret, port, PATIENT_S)
-        impatient = _start_clients(stack, cluster, secret, port + 2, IMPATIENT_S)
+        patient = _start_clients(stack, cluster, secret, port, PATIENT_S, beside=cluster.nodes[0])
+        impatient = _start_clients(stack, cluster, secret, port + 2, IMPATIENT_S, beside=cluster.nodes[1])
+        cache = stack.enter_context(shared_cache(folder / "cache"))
+        mount_options = () if IS_OLDER_RELEASE else ("-o", cache.option)
         mounts = []
         for name in ("mount1", "mount2"):
-            mount = MountProcess(folder / name, cluster.url)
+            mount = MountProcess(folder / name, cluster.url, *mount_options)
             stack.callback(mount.stop)
             mounts.append(mount.directory)
         http = stack.enter_context(urllib3.PoolManager(retries=False, timeout=2 * PATIENT_S, maxsize=4))
         for clients in (patient, impatient):
             wait_ready(http, f"{clients.s3.meta.endpoint_url}/readyz")
             wait_ready(http, f"{clients.webdav_url}/?readyz")
-        yield Deployment(cluster, patient, impatient, http, mounts, command_server, folder)
+        yield Deployment(cluster, patient, impatient, http, mounts, command_server, folder, cache)
 
 
 @contextmanager
-def _state_home(folder: Path) -> Iterator[None]:
-    """Keep upload records and unsaved files apart from those of the user."""
-    before = os.environ.get("XDG_STATE_HOME")
-    os.environ["XDG_STATE_HOME"] = str(folder)
+def _variable(name: str, value: str) -> Iterator[None]:
+    before = os.environ.get(name)
+    os.environ[name] = value
     try:
         yield
     finally:
-        del os.environ["XDG_STATE_HOME"]
+        del os.environ[name]
         if before is not None:
-            os.environ["XDG_STATE_HOME"] = before
+            os.environ[name] = before
 
 
 def start_command_server() -> Any:
@@ -98,13 +124,18 @@ def start_command_server() -> Any:
     return background_process(command, stdin=pipe, stdout=pipe, text=True, env=raftfs_environment())
 
 
-def _start_clients(stack: ExitStack, cluster: LocalCluster, secret: str, port: int, timeout_s: float) -> Clients:
+def _start_clients(
+    stack: ExitStack, cluster: LocalCluster, secret: str, port: int, timeout_s: float, *, beside: str
+) -> Clients:
+    environment = raftfs_environment() | {"RAFTFS_NODE_DATA_DIR": str(cluster.data_dir(beside))}
+    pids = []
     addresses = {"s3": f"127.0.0.1:{port}", "webdav": f"127.0.0.1:{port + 1}"}
     for gateway, address in addresses.items():
         log = stack.enter_context((cluster.dir / f"{gateway}-{port}.log").open("wb"))
         options = ["--listen", address, "--endpoint", cluster.url, "--timeout", str(timeout_s), "--exit-with-stdin"]
         command = [*raftfs_command(), gateway, "run", *options]
-        stack.enter_context(background_process(command, stdin=subprocess.PIPE, stderr=log, env=raftfs_environment()))
+        process = stack.enter_context(background_process(command, stdin=subprocess.PIPE, stderr=log, env=environment))
+        pids.append(process.pid)
     s3 = boto3.client(
         "s3",
         endpoint_url=f"http://{addresses['s3']}",
@@ -116,7 +147,7 @@ def _start_clients(stack: ExitStack, cluster: LocalCluster, secret: str, port: i
     )
     stack.enter_context(closing(s3))
     fs = stack.enter_context(cluster.client(deadline_s=timeout_s))
-    return Clients(timeout_s, fs, s3, f"http://{addresses['webdav']}")
+    return Clients(timeout_s, fs, s3, f"http://{addresses['webdav']}", tuple(pids))
 
 
 def wait_ready(http: urllib3.PoolManager, url: str) -> None:

@@ -93,9 +93,8 @@ class Episode:
         if step.fault is None:
             running = _start(lambda: step.operation.run(self._patient, self.model))
         else:
-            cluster = self._deployment.cluster
             running = step.fault.inject(
-                cluster, lambda: _start(lambda: step.operation.run(self._impatient, self.model))
+                self._deployment, lambda: _start(lambda: step.operation.run(self._impatient, self.model))
             )
             self.counts[step.fault.kind] += 1
         if not wait([running], _HANG_S).done:

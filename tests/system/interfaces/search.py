@@ -17,6 +17,10 @@ from tests.system.interfaces.outcomes import Difference
 from tests.system.interfaces.shrinking import shrink
 from tests.system.interfaces.steps import Step
 
+LOCAL_READS = "local reads seen"
+CACHE_USES = "disk cache uses seen"
+"""Keys of ``Report.counts``, which prove that a run has exercised these paths."""
+
 SHRINK_S = 300.0
 _EPISODES_PER_DEPLOYMENT = 30  # the history keeps every version, so a new cluster bounds the disk space
 
@@ -52,9 +56,14 @@ def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: flo
     generator = Generator(seed, mix)
     report = Report()
 
-    def steps_until_done(episode: Episode) -> Iterator[Step]:
+    def steps_until_done(deployment: Deployment, episode: Episode) -> Iterator[Step]:
         for step in generator.steps(episode):
             yield step
+            if LOCAL_READS not in report.counts + episode.counts and deployment.has_local_reads():
+                episode.counts[LOCAL_READS] = 1
+            if deployment.cache is not None and deployment.cache.uses:
+                episode.counts[CACHE_USES] += deployment.cache.uses
+                deployment.cache.uses = 0
             if is_done(report.including(episode)):
                 return
 
@@ -62,7 +71,7 @@ def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: flo
         with deploy() as deployment:
             for _ in range(_EPISODES_PER_DEPLOYMENT):
                 episode = Episode(deployment)
-                difference = episode.run(steps_until_done(episode))
+                difference = episode.run(steps_until_done(deployment, episode))
                 report = report.including(episode)
                 if difference is not None:
                     print(f"episode {report.episodes}, step {len(episode.steps)}: {difference}", flush=True)

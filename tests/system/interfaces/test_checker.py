@@ -9,7 +9,7 @@ from tests.support.seeds import choose_seed
 from tests.system.interfaces.faults import FAULT_KINDS, Fault
 from tests.system.interfaces.generation import Mix
 from tests.system.interfaces.operations.names import Remove
-from tests.system.interfaces.search import Report, search
+from tests.system.interfaces.search import LOCAL_READS, Report, search
 from tests.system.interfaces.shrinking import shrink
 from tests.system.interfaces.steps import Step
 
@@ -35,11 +35,11 @@ def check_until_covered(mix: Mix, wanted: set[str]) -> None:
 def test_every_operation_matches_the_model_through_each_interface() -> None:
     """Without faults, whose outcomes depend on timing, the seed determines every step."""
     mix = Mix(faults=())
-    check_until_covered(mix, {f"{name}:{via}" for name, via in mix.variants()})
+    check_until_covered(mix, {f"{name}:{via}" for name, via in mix.variants()} | {LOCAL_READS})
 
 
 def test_basic_operations_match_the_model_under_each_kind_of_fault() -> None:
-    check_until_covered(Mix(only=_BASIC_OPERATIONS, fault_rate=0.1), set(FAULT_KINDS))
+    check_until_covered(Mix(only=_BASIC_OPERATIONS, fault_rate=0.1), {*FAULT_KINDS, LOCAL_READS})
 
 
 def test_shrinking_keeps_only_the_steps_and_faults_that_matter() -> None:
