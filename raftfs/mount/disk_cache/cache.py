@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftfs import limits
 from raftfs.client.api.chunk_lists import ChunkWithOffset
@@ -32,6 +32,13 @@ _MISSES_PER_FETCH: Final = 8  # random reads of a chunk that cost about as much 
 _DISK_FAULTS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)  # other errors at startup are mistakes
 
 
+class CacheTimeouts(NamedTuple):
+    read_s: float = limits.MOUNT_CACHE_READ_S
+    lock_s: float = limits.MOUNT_CACHE_LOCK_S
+    listing_s: float = limits.MOUNT_CACHE_LISTING_S
+    authorized_s: float = limits.MOUNT_CACHE_AUTHORIZED_S
+
+
 class _OpenChunk:
     """A chunk's open file. A thread opens it for the loop, which may have stopped waiting by then. It is therefore
     released when its last reference is gone."""
@@ -45,10 +52,11 @@ class DiskCache:
     """Reads and stores chunks. After ``start``, no method raises an error of the disk: a failed read is a miss, and a
     failed write is dropped."""
 
-    def __init__(self, directory: Path, bytes_max: int) -> None:
+    def __init__(self, directory: Path, bytes_max: int, timeouts: CacheTimeouts | None = None) -> None:
         if bytes_max < limits.MOUNT_CACHE_BYTES_MIN:
             raise ConfigError(f"cache_size must be at least {limits.MOUNT_CACHE_BYTES_MIN >> 20} MiB")
-        self._directory = CacheDirectory(directory, bytes_max)
+        self.timeouts = timeouts or CacheTimeouts()
+        self._directory = CacheDirectory(directory, bytes_max, self.timeouts.lock_s)
         # The loop's default executor resolves host names, so a hung disk must not occupy it.
         self._readers = ThreadPoolExecutor(limits.MOUNT_CACHE_READ_THREADS, "mount-cache-read")
         self._writer = ThreadPoolExecutor(1, "mount-cache-write")
@@ -73,7 +81,7 @@ class DiskCache:
     async def start(self) -> None:
         """Raise ConfigError if the directory is unsuitable. A full, read-only or slow disk only causes a warning."""
         try:
-            async with asyncio.timeout(limits.MOUNT_CACHE_LOCK_S):
+            async with asyncio.timeout(self.timeouts.lock_s):
                 await asyncio.wrap_future(self._writer.submit(self._directory.create))
         except TimeoutError:
             self._warn("is slow")
@@ -86,7 +94,7 @@ class DiskCache:
     async def close(self) -> None:
         """Stop, after a short wait for the chunks that are on their way to the disk."""
         if self._fills:
-            await asyncio.wait(self._fills.values(), timeout=limits.MOUNT_CACHE_LOCK_S)
+            await asyncio.wait(self._fills.values(), timeout=self.timeouts.lock_s)
         self._is_closed = True
         if self._closing_task is not None:
             self._closing_task.cancel()
@@ -137,7 +145,7 @@ class DiskCache:
         if self._is_closed or time.monotonic() < self._reads_resume_s:
             return None
         try:
-            async with asyncio.timeout(limits.MOUNT_CACHE_READ_S):
+            async with asyncio.timeout(self.timeouts.read_s):
                 found = await asyncio.wrap_future(self._readers.submit(self._read_from_disk, ranges))
         except TimeoutError:
             self._reads_resume_s = time.monotonic() + limits.MOUNT_CACHE_PAUSE_S

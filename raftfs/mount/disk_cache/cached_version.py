@@ -90,7 +90,7 @@ class CachedVersion:
     async def _fetch_and_authorize(self, start: int, stop: int) -> bytes:
         sent_s = time.monotonic()
         data = await self._store.read_version(self._version, start, stop)
-        self._authorized_until_s = sent_s + limits.MOUNT_CACHE_AUTHORIZED_S
+        self._authorized_until_s = sent_s + self._cache.timeouts.authorized_s
         return data
 
     async def _fetch_chunk(self, chunk: ChunkWithOffset) -> memoryview:
@@ -112,7 +112,7 @@ class CachedVersion:
     def _start_listing(self) -> None:
         if self._listing is None and time.monotonic() >= self._listing_allowed_s:
             self._listing = asyncio.create_task(self._list_chunks(), name="mount-chunk-list")
-            self._listing_deadline_s = time.monotonic() + limits.MOUNT_CACHE_LISTING_S
+            self._listing_deadline_s = time.monotonic() + self._cache.timeouts.listing_s
 
     async def _wait_for_listing(self, stop: int) -> None:
         self._start_listing()

@@ -42,9 +42,10 @@ class CacheDirectory:
     The directory is opened for each operation, so that it can be deleted at any time.
     """
 
-    def __init__(self, parent: Path, bytes_max: int) -> None:
+    def __init__(self, parent: Path, bytes_max: int, lock_s: float = limits.MOUNT_CACHE_LOCK_S) -> None:
         self.path = parent / _SUBDIRECTORY
         self._bytes_max = bytes_max
+        self._lock_s = lock_s
 
     def create(self) -> None:
         """Create the directory if it is missing. Raise PermissionError if it is not private."""
@@ -109,7 +110,7 @@ class CacheDirectory:
     @contextmanager
     def _locked(self) -> Iterator[int]:
         self.create()
-        deadline_s = time.monotonic() + limits.MOUNT_CACHE_LOCK_S  # the holder may be frozen
+        deadline_s = time.monotonic() + self._lock_s  # the holder may be frozen
         with self._opened() as directory:
             while not _try_lock(directory):
                 if time.monotonic() > deadline_s:

@@ -20,7 +20,7 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.client.api.chunk_lists import ChunkWithOffset
 from raftfs.errors import ConfigError
-from raftfs.mount.disk_cache.cache import DiskCache
+from raftfs.mount.disk_cache.cache import CacheTimeouts, DiskCache
 from raftfs.mount.disk_cache.chunk_file import ChunkRange
 from raftfs.mount.disk_cache.directory import CacheDirectory
 from tests.support.host_resources import MIB
@@ -30,11 +30,12 @@ DATA = random.Random(1).randbytes(200_000)
 CHUNK = ChunkWithOffset(0, blake3(DATA).hexdigest(), len(DATA))
 WHOLE = ChunkRange(CHUNK, 0, len(DATA))
 RECORD_BYTES = 32 * 1024 + 16
+PATIENT = CacheTimeouts(read_s=60, lock_s=60, listing_s=60)  # a busy machine must not cause misses
 
 
 @asynccontextmanager
-async def running_cache(directory: Path) -> AsyncIterator[DiskCache]:
-    cache = DiskCache(directory, 64 * MIB)
+async def running_cache(directory: Path, timeouts: CacheTimeouts = PATIENT) -> AsyncIterator[DiskCache]:
+    cache = DiskCache(directory, 128 * MIB, timeouts)
     try:
         await cache.start()
         yield cache
@@ -114,11 +115,10 @@ async def test_files_are_private_and_a_shared_directory_is_rejected(tmp_path: Pa
         await _store(tmp_path / "cache")
 
 
-async def test_hung_disk_is_a_miss(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hung_disk_is_a_miss(tmp_path: Path) -> None:
     await _store(tmp_path)
-    monkeypatch.setattr(limits, "MOUNT_CACHE_READ_S", 0.01)
     reading, writing = os.pipe()
-    async with running_cache(tmp_path) as cache:
+    async with running_cache(tmp_path, PATIENT._replace(read_s=0.01)) as cache:
         for _ in range(limits.MOUNT_CACHE_READ_THREADS):
             cache._readers.submit(os.read, reading, 1)
         try:
@@ -130,7 +130,7 @@ async def test_hung_disk_is_a_miss(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_two_mounts_share_the_limit_and_spare_other_files(tmp_path: Path) -> None:
-    directories = [CacheDirectory(tmp_path, 2 * MIB) for _ in range(2)]
+    directories = [CacheDirectory(tmp_path, 2 * MIB, lock_s=60) for _ in range(2)]
     directories[0].create()
     others = [tmp_path / f"{_digest(0)}.chunk", directories[0].path / "notes.chunk", directories[0].path / _digest(0)]
     for other in others:
@@ -165,9 +165,8 @@ def test_eviction_takes_the_least_recently_used_and_frees_open_files(tmp_path: P
         assert evicted.read() == b""
 
 
-def test_frozen_lock_holder_only_stops_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "MOUNT_CACHE_LOCK_S", 0.01)
-    directory = CacheDirectory(tmp_path, MIB)
+def test_frozen_lock_holder_only_stops_writes(tmp_path: Path) -> None:
+    directory = CacheDirectory(tmp_path, MIB, lock_s=0.01)
     directory.write(_digest(0), DATA)
     with directory._opened() as descriptor:
         fcntl.flock(descriptor, fcntl.LOCK_EX)

@@ -11,14 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import errors, limits
+from raftfs import Slice, errors, limits
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.mount.content.readahead import FileVersionReader
 from raftfs.mount.disk_cache.cached_version import CachedVersion
 from raftfs.mount.store_client import MountClient
-from raftfs.server.state.queries import export
 from tests.mount.conftest import MountProcess, SharedDirectory
-from tests.mount.disk_cache.test_cache import running_cache
+from tests.mount.disk_cache.test_cache import PATIENT, running_cache
 from tests.support.host_resources import MIB
 from tests.system.security.token_requests import AUTH, ROOT
 
@@ -38,21 +37,10 @@ async def _read_sequentially(store: MountClient, path: str, directory: Path) -> 
             return b"".join([await reader.read(start, start + MIB) for start in range(0, observed.entry.size, MIB)])
 
 
-@pytest.fixture(autouse=True)
-def _patient_cache(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Keep a busy machine from causing misses."""
-    for name in ("MOUNT_CACHE_LISTING_S", "MOUNT_CACHE_READ_S", "MOUNT_CACHE_LOCK_S"):
-        monkeypatch.setattr(limits, name, 60.0)
-
-
-async def test_sequential_read_caches_unaligned_chunks_for_copies_too(
-    client: MountClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(export, "_CHUNK_REF_BYTES", limits.PAGE_BYTES_MAX)  # one chunk per page of the chunk list
+async def test_sequential_read_caches_unaligned_chunks_for_copies_too(client: MountClient, tmp_path: Path) -> None:
     await client.write("/file", DATA[:MIB])
     await client.append("/file", DATA[MIB:])
     assert await _read_sequentially(client, "/file", tmp_path / "cache") == DATA
-    assert (await client.export_page("/file")).entries[0].more
     await client.copy("/file", "/copy")
     async with running_cache(tmp_path / "cache") as cache:
         version = CachedVersion(cache, client, await client.read_entry("/copy"))
@@ -74,13 +62,12 @@ async def test_random_reads_cache_only_the_chunks_that_they_repeat(client: Mount
         assert await version.read_cached(0, 10) is None
 
 
-async def test_revoked_token_cannot_read_cached_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "MOUNT_CACHE_AUTHORIZED_S", 0.0)
+async def test_revoked_token_cannot_read_cached_data(tmp_path: Path) -> None:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
         MountClient(cluster.urls, token=ROOT) as root,
         MountClient(cluster.urls, token=await root.token_create("mount", ["reader:/"])) as client,
-        running_cache(tmp_path / "cache") as cache,
+        running_cache(tmp_path / "cache", PATIENT._replace(authorized_s=0)) as cache,
     ):
         await root.write("/file", DATA[:MIB])
         version = CachedVersion(cache, client, await client.read_entry("/file"))
@@ -115,3 +102,19 @@ def test_mount_uses_the_cache_after_a_remount(place: SharedDirectory, tmp_path: 
     finally:
         assert mount.stop() == 0
     assert any(file.stat().st_mtime for file in files), "a read marks the file as used"
+
+
+@pytest.mark.deep
+async def test_patched_file_with_several_pages_of_chunks(client: MountClient, tmp_path: Path) -> None:
+    data = bytearray(random.Random(2).randbytes(limits.EXPORT_HASHED_BYTES_MAX + 8 * MIB))
+    await client.write("/file", bytes(data))
+    for start in range(7, len(data), limits.CHUNK_BYTES):
+        data[start : start + 5] = b"patch"
+        await client.compose("/file", [Slice("/file", 0, start), b"patch", Slice("/file", start + 5)])
+    assert (await client.export_page("/file")).entries[0].more
+    assert await _read_sequentially(client, "/file", tmp_path / "cache") == data
+    async with running_cache(tmp_path / "cache") as cache:
+        version = CachedVersion(cache, client, await client.read_entry("/file"))
+        await version._wait_for_listing(len(data))
+        assert version._listed_bytes == len(data)
+        assert await version.read_cached(60 * MIB, 61 * MIB) == data[60 * MIB : 61 * MIB]
