@@ -89,7 +89,7 @@ class DirectRouter:
 
     async def choose_member_url(self, request: Request, endpoint: str) -> str | None:
         """Return the URL of the member to try first, or None to use ``endpoint``."""
-        if not (self._options.direct and _can_route_directly(request)):
+        if not (self._options.direct and can_route_directly(request)):
             return None
         self._requests += 1
         if self._should_discover_members(request):
@@ -132,6 +132,10 @@ class DirectRouter:
             self._clear_routes_and_back_off()
         for ranking in self._rankings.values():
             ranking.remove(member_url)
+
+    def end_backoff(self) -> None:
+        """Let the next requests discover the members again, because their failure was caused by load."""
+        self._backoff.reset()
 
     def _clear_routes_and_back_off(self) -> None:
         """Use only the configured endpoints for a backoff period that grows with consecutive failures."""
@@ -214,7 +218,7 @@ class DirectRouter:
         return not must_lead or (reported.leader is not None and reported.leader.id == member.id)
 
 
-def _can_route_directly(request: Request) -> bool:
+def can_route_directly(request: Request) -> bool:
     """Return True if a request may bypass the endpoints. Server-specific and slow requests may not, nor may streamed
     bodies, because a frontend buffers more of a stream for retries than the client does."""
     if request.mutation:

@@ -104,7 +104,7 @@ class Failover:
         members = self.members
         leader_url = members.leader_url
         is_recent = time.monotonic() - members.surveyed_s < limits.CLIENT_MEMBERS_SURVEY_S
-        if not (is_recent and leader_url is not None and members.is_unchanged(await self._query(leader_url))):
+        if not (is_recent and leader_url is not None and members.is_unchanged(await self.query_leader(leader_url))):
             await self._survey()
         if members.fallback is None:
             return
@@ -124,22 +124,22 @@ class Failover:
             if not (urls := [url for url in members.urls_to_query if url not in queried]):
                 return
             queried.update(urls)
-            for url, status in zip(urls, await asyncio.gather(*map(self._query, urls)), strict=True):
+            for url, status in zip(urls, await asyncio.gather(*map(self.query_leader, urls)), strict=True):
                 if status is not None:
                     statuses[url] = status
             members.update(statuses)
 
-    async def _query(self, url: str) -> LeaderStatus | None:
-        body = await self._fetch(url, LEADER_REQUEST.target)
+    async def query_leader(self, url: str, timeout_s: float | None = None) -> LeaderStatus | None:
+        body = await self._fetch(url, LEADER_REQUEST.target, timeout_s)
         try:
             return None if body is None else responses.parse_model(LeaderStatus, body, url)
         except RaftfsError:
             return None
 
-    async def _fetch(self, url: str, target: str) -> bytes | None:
+    async def _fetch(self, url: str, target: str, timeout_s: float | None = None) -> bytes | None:
         """Return the body of a response with the status 200, or else None."""
         try:
-            async with asyncio.timeout(self._options.connect_s):
+            async with asyncio.timeout(timeout_s or self._options.connect_s):
                 response = await self._get(url, target)
                 try:
                     return await responses.read_response(response) if response.status == 200 else None

@@ -26,8 +26,15 @@ from raftfs import limits
 from raftfs.client.environment import LEASE_VARIABLE
 from raftfs.client.http import responses
 from raftfs.client.http.body import BytesBody
+from raftfs.client.http.cluster_load import ClusterLoad, is_timeout
 from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
-from raftfs.client.http.endpoints import LEADER_REQUEST, DirectRouter, check_endpoint_path, classify_endpoint_response
+from raftfs.client.http.endpoints import (
+    LEADER_REQUEST,
+    DirectRouter,
+    can_route_directly,
+    check_endpoint_path,
+    classify_endpoint_response,
+)
 from raftfs.client.http.failover import Failover
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
@@ -101,6 +108,7 @@ class Transport:
         self._closed = False
         self._cached_tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
         self._router = DirectRouter(options, self._query_leader, leader_reads=self._leader_reads)
+        self._load = ClusterLoad()
         self._checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:
@@ -126,6 +134,7 @@ class Transport:
         attempt = self._attempt if self._keeper is None else self._attempt_in_session
         last: AttemptFailure | None = None
         failed_urls: set[str] = set()
+        has_member_timed_out = False
         if request.pending_read is not None and not request.pending_read.is_claimed:
             member_url: str | None = request.pending_read.node
         else:
@@ -136,7 +145,9 @@ class Transport:
             try:
                 if member_url is None and endpoint not in self._checked_endpoints:
                     await self._require_root_endpoint(request, endpoint, deadline)
-                return await attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
+                result = await attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
+                self._record_success(request, member_url, sent_s, has_member_timed_out)
+                return result
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
             except NoFreeConnection as error:
@@ -154,7 +165,9 @@ class Transport:
             fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
                 retries.record_failure(last, direct=True)
-                self._router.record_failure(member_url)
+                has_member_timed_out = is_timeout(last.error)
+                if not self._load.is_only_busy(member_url, last.error, sent_s):
+                    self._router.record_failure(member_url)
                 member_url = None
                 continue
             retries.record_failure(last)
@@ -169,6 +182,14 @@ class Transport:
             await asyncio.sleep(delay_s)
         late = DeadlineExceeded("the deadline passed before the request was sent")
         raise retries.final_error(last or AttemptFailure(late, _NOT_SENT))
+
+    def _record_success(
+        self, request: Request, member_url: str | None, sent_s: float, has_member_timed_out: bool
+    ) -> None:
+        if request.is_small and can_route_directly(request):
+            self._load.record_success(member_url, sent_s)
+        if has_member_timed_out and time.monotonic() - sent_s >= limits.CLIENT_SHORTCUT_S_MAX / 2:
+            self._router.end_backoff()  # the endpoint was slow too, so the route was not to blame
 
     async def _require_root_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""
@@ -327,7 +348,7 @@ class Transport:
         if not direct:
             return self.options.attempt_s
         max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
-        return min(self.options.attempt_s, max_s)
+        return min(self.options.attempt_s, self._load.adjusted_timeout_s(max_s))
 
     def _extend_timeout_while_alive(
         self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
@@ -409,14 +430,10 @@ class Transport:
             request.body.on_progress(offset)
 
     async def _query_leader(self, url: str) -> LeaderStatus | None:
-        """Query a server for the leader. No token is sent, because the URL may belong to another server."""
-        deadline = CallDeadline(total_s=limits.CLIENT_LOOK_S_MAX, idle_s=0.0, now_s=asyncio.get_running_loop().time())
-        try:
-            return await self._attempt(
-                LEADER_REQUEST, {}, url, deadline, partial(responses.read_response_as_model, LeaderStatus)
-            )
-        except (AttemptFailure, NoFreeConnection):
-            return None
+        """Query a server for the leader. No token is sent, because the URL may belong to another server. The query
+        bypasses the connection limit, because under load it would time out in that queue."""
+        timeout_s = min(self._load.adjusted_timeout_s(limits.CLIENT_LOOK_S_MAX), limits.CLIENT_LOOK_LOADED_S_MAX)
+        return await self.failover.query_leader(url, timeout_s)
 
     def _tls_context(self, endpoint: str) -> ssl.SSLContext | bool:
         """Return the TLS context for an endpoint, loading the PEM files on first use. Raises ConfigError."""

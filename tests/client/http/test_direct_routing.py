@@ -10,6 +10,7 @@ from aiohttp import web
 
 from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.mount.store_client import MountClient
 from tests.support.scripted_server import (
     ScriptedServer,
     Step,
@@ -20,6 +21,7 @@ from tests.support.scripted_server import (
     raw,
     upload_offset,
 )
+from tests.support.three_services import until
 
 BIG = bytes(2 * 1024 * 1024)
 REQUESTS_TO_ROUTE = limits.CLIENT_SHORTCUT_REQUESTS + 1
@@ -174,6 +176,73 @@ async def test_failing_leader_costs_one_attempt_before_fallback(
     assert tried.key == done.key, "it could happen twice"
     await fs.write("/f", b"z")
     assert len(site.frontend.seen) == 2
+
+
+def delayed(delay_s: float) -> Step:
+    async def step(request: web.BaseRequest) -> web.StreamResponse:
+        await asyncio.sleep(delay_s)
+        return await entry(201)(request)
+
+    return step
+
+
+def routes_directly(fs: AsyncClient) -> bool:
+    return fs._transport._router.cached_leader_url is not None
+
+
+async def test_leader_that_sheds_a_write_keeps_the_next_ones(site: ScriptedCluster, fs: AsyncClient) -> None:
+    await site.write_until_routed(fs)
+    site.leader.play(problem(503, "overloaded", "not_applied"), entry(201))
+    site.frontend.play(entry(201))
+    for _ in range(3):
+        await fs.write("/f", b"y")
+    assert (len(site.leader.seen), len(site.frontend.seen)) == (3, 1)
+
+
+@pytest.mark.parametrize(("failure", "is_busy"), [(never_respond, True), (_redirect_as_follower, False)])
+@pytest.mark.parametrize("client", [AsyncClient, GatewayClient, MountClient])
+async def test_leader_that_serves_others_is_busy_unless_it_says_otherwise(
+    site: ScriptedCluster, client: type[AsyncClient], failure: Step, is_busy: bool
+) -> None:
+    served = asyncio.Event()
+
+    async def fail_later(request: web.BaseRequest) -> web.StreamResponse:
+        await served.wait()
+        return await failure(request)
+
+    async with client(site.frontend.url) as fs:
+        await site.write_until_routed(fs)
+        site.leader.play(fail_later, entry(201))
+        stalled = asyncio.create_task(fs.write("/f", b"y"))
+        await until(lambda: bool(site.leader.seen))
+        await fs.write("/g", b"y")
+        served.set()
+        await stalled
+        assert routes_directly(fs) == is_busy
+
+
+async def test_client_returns_to_the_leader_of_a_slow_cluster_and_stays(site: ScriptedCluster, fs: AsyncClient) -> None:
+    await site.write_until_routed(fs)
+    site.leader.play(never_respond)
+    site.frontend.play(delayed(limits.CLIENT_SHORTCUT_S_MAX + 0.1))
+    await fs.write("/f", b"y")
+    assert not routes_directly(fs)
+    site.play(delayed(limits.CLIENT_SHORTCUT_S_MAX + 0.1))
+    await asyncio.gather(*(fs.write("/f", b"y") for _ in range(REQUESTS_TO_ROUTE)))
+    site.frontend.play(entry(201))
+    await fs.write("/f", b"y")
+    assert not site.frontend.seen
+
+
+async def test_discovery_does_not_queue_behind_slow_requests(site: ScriptedCluster, fs: AsyncClient) -> None:
+    site.frontend.play(never_respond)
+    waiting = [asyncio.create_task(fs.cluster_status()) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
+    await until(lambda: len(site.frontend.seen) >= limits.CLIENT_CONNECTIONS_MAX)
+    await fs.write("/f", BIG)
+    assert site.leader.seen
+    for call in waiting:
+        call.cancel()
+    await asyncio.gather(*waiting, return_exceptions=True)
 
 
 async def test_interrupted_direct_upload_resumes_at_the_frontend(site: ScriptedCluster, fs: AsyncClient) -> None:

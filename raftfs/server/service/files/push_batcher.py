@@ -65,7 +65,7 @@ class PushBatcher:
         batch.chunks[digest] = data
         batch.size += len(data)
         # A member syncs the files of a batch one by one, so several pushes run at once to keep its disk's queue filled.
-        chunks_max = min(limits.PUSH_BATCH_GROWTH * self._running_pushes, limits.CHUNKS_SYNCED_TOGETHER)
+        chunks_max = min(limits.PUSH_BATCH_GROWTH_CHUNKS * self._running_pushes, limits.CHUNKS_SYNCED_TOGETHER)
         # On a slow link, a short frame overtakes the chunks of large uploads, and a batch would not.
         if len(batch.chunks) >= chunks_max or (len(batch.chunks) == 1 and self._sender.links.members_with_slow_link()):
             self._close(timeout_s)

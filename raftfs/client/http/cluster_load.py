@@ -1,0 +1,45 @@
+"""Tells a busy leader from one that has failed, so that a client keeps its direct routes under load.
+
+Every other route ends at the same leader. Taking one would add a hop and a duplicate request to an overloaded cluster.
+"""
+
+from __future__ import annotations
+
+import time
+
+from raftfs.errors import DeadlineExceeded, Overloaded, RaftfsError, UnknownOutcome
+from raftfs.limits import LATE_TIMES
+from raftfs.net.overload import AdaptiveTimeout
+
+
+class ClusterLoad:
+    """What a client's recent responses say about the load. Times are ``time.monotonic``."""
+
+    def __init__(self) -> None:
+        self._latency = AdaptiveTimeout(time.monotonic)
+        self._last_response = "", 0.0  # the member that last served a direct request, and when
+
+    def __repr__(self) -> str:
+        return f"<ClusterLoad, {self._latency!r}>"
+
+    def record_success(self, member_url: str | None, sent_s: float) -> None:
+        """Record the end of a request that an idle server would have handled at once."""
+        now_s = time.monotonic()
+        self._latency.record_delay(now_s - sent_s)
+        if member_url is not None:
+            self._last_response = member_url, now_s
+
+    def adjusted_timeout_s(self, timeout_s: float) -> float:
+        """Return a timeout for an idle cluster, lengthened by the recent latency."""
+        return timeout_s + LATE_TIMES * self._latency.recent_delay_s()
+
+    def is_only_busy(self, member_url: str, error: RaftfsError, sent_s: float) -> bool:
+        """Return True if a member has shed a request, or has served another one while this one timed out."""
+        if isinstance(error, Overloaded):
+            return True
+        last_url, last_s = self._last_response
+        return is_timeout(error) and last_url == member_url and last_s > sent_s
+
+
+def is_timeout(error: RaftfsError) -> bool:
+    return isinstance(error, DeadlineExceeded | UnknownOutcome)
