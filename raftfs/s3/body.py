@@ -15,7 +15,7 @@ from typing import Final
 
 from raftfs.errors import IncompleteBody
 from raftfs.http import RequestBody
-from raftfs.limits import PLAIN_BODY_BYTES_MAX
+from raftfs.limits import FRAMED_BODY_BYTES_MAX
 from raftfs.s3.auth.signature_v4 import EMPTY_SHA256, UNSIGNED_PAYLOAD, Signer
 from raftfs.s3.hashing import ParallelHasher
 from raftfs.s3.protocol import checksums
@@ -73,7 +73,7 @@ class VerifiedBody:
     async def read(self) -> bytes:
         """Return the decoded and verified data. A small body that has already arrived needs no streaming."""
         is_plain = self._streaming_mode is None and self._source is None
-        is_small_and_plain = is_plain and self._body.read_bytes <= PLAIN_BODY_BYTES_MAX
+        is_small_and_plain = is_plain and self._body.read_bytes <= FRAMED_BODY_BYTES_MAX
         data = self._body.bytes_or_stream() if is_small_and_plain and self.size == self._body.read_bytes else None
         if not isinstance(data, bytes):
             return b"".join([piece async for piece in self.pieces()])
