@@ -30,6 +30,7 @@ _STREAMING_MODES: Final = {
 """``x-amz-content-sha256`` of an ``aws-chunked`` body → (whether chunks are signed, whether there is a trailer)."""
 _SHA256_HEX: Final = re.compile("[0-9a-f]{64}")
 _LINE_BYTES_MAX: Final = 16 * 1024
+_JOINED_CHUNKS_MAX: Final = 1024  # a large piece may consist of a million tiny chunks
 _TRAILER_LINES_MAX: Final = 64
 _TRAILER_SIGNATURE: Final = "x-amz-trailer-signature"
 
@@ -134,7 +135,7 @@ class VerifiedBody:
                 remaining -= len(piece)
                 if digest is not None:
                     digest.update(piece)
-                if decoded and decoded[-1].obj is not piece.obj:
+                if decoded and (decoded[-1].obj is not piece.obj or len(decoded) == _JOINED_CHUNKS_MAX):
                     yield b"".join(decoded)
                     decoded.clear()
                 decoded.append(piece)

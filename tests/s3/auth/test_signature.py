@@ -160,6 +160,13 @@ async def read(sent: S3Request) -> tuple[bytes, VerifiedBody]:
     return await content.read(), content
 
 
+async def test_tiny_chunks_are_decoded_in_bounded_steps() -> None:
+    signer, _ = await signature_v4.authenticate(upload(b"", trailer=False), get_secret, NOW)
+    sent = request("PUT", "/b/k", {"x_amz_decoded_content_length": "2500"}, b"1\r\nx\r\n" * 2500 + b"0\r\n\r\n")
+    content = VerifiedBody(sent, signer, "STREAMING-UNSIGNED-PAYLOAD-TRAILER")
+    assert [piece async for piece in content.pieces()] == [b"x" * 1024, b"x" * 1024, b"x" * 452]
+
+
 async def test_body_with_signed_chunks_is_decoded() -> None:
     assert (await read(upload(chunked_body(CHUNK_SIGNATURES), trailer=False)))[0] == DATA
     data, content = await read(
