@@ -16,6 +16,12 @@ NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
 IN_PLACE: Final = "Raftfs-In-Place"
 """Declares that a write modifies a file instead of replacing it. It is a header so that older nodes ignore it."""
 
+LOOKUP: Final = "Raftfs-Lookup"
+PARENT_INODE: Final = "Raftfs-Parent-Inode"
+NAMES_REVISION: Final = "Raftfs-Names-Revision"
+"""A mount sends the first with a HEAD. The response may then have the store's revision even if the path is missing, the
+inode of its parent, and the revision of a directory's last change of names. Not part of the public API."""
+
 OBJECT_LOCK_HEADERS: Final = {
     "mode": "Raftfs-Retention-Mode", "retain_until_ms": "Raftfs-Retain-Until-Ms", "legal_hold": "Raftfs-Legal-Hold",
 }  # fmt: skip

@@ -19,7 +19,9 @@ from raftfs.http.conditions import parse_range
 from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
+from raftfs.net.headers import LOOKUP
 from raftfs.revisions import StoreRevision
+from raftfs.server.api.files.mount_lookup import mount_lookup_response
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
@@ -102,7 +104,9 @@ class FastPathReads:
                 try:
                     if (info := infos.get(key)) is None:
                         info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
-                    if call.request.is_head:
+                    if call.request.is_head and revision is None and LOOKUP in call.request.headers:
+                        self._respond_to_mount_lookup(call, info)
+                    elif call.request.is_head:
                         self._respond_to_head(call, info, revision)
                     elif read := _start_get(call, files.open_unchecked(call.request.path, info, revision)):
                         chunk_reads.append(read)
@@ -116,6 +120,13 @@ class FastPathReads:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, options, age_ms)
+
+    def _respond_to_mount_lookup(self, call: FastPathCall, info: ReadInfo) -> None:
+        reader = self._service.reader
+        if (stat := reader.stat(call.request.path)) is not None:
+            stat, info = self._service.files.with_bucket_state(stat, info)
+        response = mount_lookup_response(reader, stat, info, call.request)
+        call.fall_back_to_slow_path(partial(return_or_raise, response))  # which frames it for the kind of connection
 
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> None:
         if (stat := self._service.reader.stat(call.request.path, revision)) is None:

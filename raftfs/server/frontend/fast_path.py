@@ -21,7 +21,7 @@ from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.http.request import ClientInfo, parse_hop_count
 from raftfs.http.slow_call_timer import SlowCallTimer
-from raftfs.net.headers import IN_PLACE
+from raftfs.net.headers import IN_PLACE, LOOKUP
 from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.multiplexing import resolve_future
@@ -41,6 +41,7 @@ _FORWARDED_PREFIXES: Final = tuple(
         "Content-Type",
         "If-",
         "Range",
+        LOOKUP,
         header_names.IDEMPOTENCY_KEY,
         header_names.META_PREFIX,
         IN_PLACE,

@@ -22,6 +22,12 @@ def names_changed_ms(db: sqlite3.Connection, inode: int, after: int) -> int:
     return 0 if row is None else int(row[0])
 
 
+def names_revision(db: sqlite3.Connection, inode: int) -> int:
+    """Return the revision of a directory's last change of names, or 0 if there was none since format 6."""
+    row = db.execute("SELECT ifnull(names_revision, 0) FROM below WHERE inode = ?", (inode,)).fetchone()
+    return 0 if row is None else int(row[0])
+
+
 def with_names_changed(db: sqlite3.Connection, stat: Stat) -> Stat:
     """Fill in ``names_changed_ms`` if ``stat`` is the current version of a directory. Requires format 6."""
     if not stat.is_directory:

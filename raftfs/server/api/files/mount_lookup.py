@@ -1,0 +1,31 @@
+"""The response to a mount's HEAD on the fast path (see ``net.headers.LOOKUP``). Without its additional headers, the
+mount needs more requests whenever its watch is behind the store."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raftfs import paths
+from raftfs.errors import NotFound
+from raftfs.http import Request, Response, problem_response
+from raftfs.net.headers import NAMES_REVISION, PARENT_INODE
+from raftfs.server.api.files.reading import add_freshness_headers, head_response
+
+if TYPE_CHECKING:
+    from raftfs.server.service.options import ReadInfo
+    from raftfs.server.state import Reader, Stat
+
+
+def mount_lookup_response(reader: Reader, stat: Stat | None, info: ReadInfo, request: Request) -> Response:
+    """Describe the entry at the request's path, which the caller may read. Call it in the read's transaction."""
+    if stat is None:
+        response = problem_response(NotFound(f"{request.path} does not exist"), write=False)
+        add_freshness_headers(response.headers, info)
+    else:
+        response = head_response(stat, info, request)
+        if stat.is_directory and (revision := reader.names_revision(stat.inode)) is not None:
+            response.headers[NAMES_REVISION] = str(revision)
+    parent = reader.stat(paths.split(request.path)[0])
+    if parent is not None and parent.is_directory:
+        response.headers[PARENT_INODE] = str(parent.inode)
+    return response
