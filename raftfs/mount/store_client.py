@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, NamedTuple, TypeAlias
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
@@ -21,7 +21,17 @@ from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
-from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.errors import (
+    BadAnswer,
+    Conflict,
+    DeadlineExceeded,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    RaftfsError,
+    Unavailable,
+    UnknownOutcome,
+)
 from raftfs.models import (
     DelegatedLock,
     DelegationEntry,
@@ -38,6 +48,7 @@ from raftfs.models import (
 from raftfs.models.transactions import AppendOperation, MetadataOperation, TransactionRequest, TransactionResult
 from raftfs.mount.block_download import receive_blocks
 from raftfs.mount.lock_table import LockTarget, RangeLock
+from raftfs.net.headers import LOOKUP, NAMES_REVISION, PARENT_INODE
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import NodeResponse
@@ -48,6 +59,8 @@ MetadataChanges: TypeAlias = dict[str, str | None]
 
 
 _REVISION_HEADER: Final = "Raftfs-Revision"
+_NOT_FOUND: Final = 404
+_LOOKUP_STATUSES: Final = frozenset({200, _NOT_FOUND})
 _MULTIPLEXED_READ_BYTES_MAX: Final = 256 * 1024  # a longer response would delay the other requests on the connection
 _LEADER_WAIT_S: Final = 0.1  # then the transport takes over the request, with its timeouts and retries
 
@@ -77,6 +90,16 @@ class EntryAtRevision(NamedTuple):
         """For the response to a write that created a version. Only then is the entry's revision a time at which it had
         this path."""
         return cls(entry, StoreRevision(entry.revision))
+
+
+class LookupResult(NamedTuple):
+    """The entry at a path, or None. The other fields are None if the server has not reported them: the store's
+    revision, the inode at the parent's path, and for a directory, the revision of its last change of names."""
+
+    observed: EntryAtRevision | None
+    revision: StoreRevision | None = None
+    parent_inode: int | None = None
+    names_revision: StoreRevision | None = None
 
 
 class PreparedAppend(NamedTuple):
@@ -133,6 +156,35 @@ class MountClient(AsyncClient):
 
         query = encoding.read_query_params("linearizable", None, self.pinned_revision)
         return await self._send_head(path, consume, is_directory=is_directory, query=query)
+
+    async def look_up(self, path: str) -> LookupResult:
+        """Return whatever is at a normalized path, together with the facts that spare a mount further requests."""
+        sent_s = asyncio.get_running_loop().time()
+
+        async def consume(response: NodeResponse) -> LookupResult:
+            headers, url = response.headers, str(response.url)
+            if response.status == _NOT_FOUND and _REVISION_HEADER not in headers:
+                raise responses.parse_error(response.status, headers, b"", response.url.human_repr())
+            revision = responses.parse_store_revision(headers, url)
+            observed = parent_inode = names_revision = None
+            if response.status != _NOT_FOUND:
+                observed = EntryAtRevision(responses.parse_entry(path, headers, url), revision, sent_s)
+            if PARENT_INODE in headers:
+                parent_inode = responses.parse_int_header(headers, PARENT_INODE, url)
+            if NAMES_REVISION in headers:
+                names_revision = StoreRevision(responses.parse_int_header(headers, NAMES_REVISION, url))
+            return LookupResult(observed, revision, parent_inode, names_revision)
+
+        try:
+            if self.pinned_revision is None and path != paths.ROOT:
+                target = encoding.file_url_path(path)
+                request = Request("HEAD", target, headers={LOOKUP: "true"}, ok_statuses=_LOOKUP_STATUSES)
+                with suppress(IsADirectory):  # from an older server
+                    return await self._transport.send(request, consume)
+            entry = await self.read_entry(path, is_directory=path == paths.ROOT)
+        except (NotFound, NotADirectory):
+            return LookupResult(None, self.pinned_revision)
+        return LookupResult(entry, entry.revision)
 
     async def read_small_file(self, path: str) -> tuple[EntryAtRevision, bytes] | None:
         """Return the current entry and data of a small file. Return None if there is no small file at the path, or if

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
 import os
 import shutil
@@ -17,6 +18,7 @@ import pytest
 from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
+DEAD_MOUNT_ERRNOS = (errno.ENOTCONN, errno.ECONNABORTED)  # the latter while the children of a killed mount exit
 _START_TIMEOUT_S = 60.0
 _numbers = itertools.count(1)
 

@@ -26,7 +26,7 @@ from raftfs.mount.content.unsaved_files import list_unsaved
 from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.mount.store_client import MountClient
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.mount.conftest import DEAD_MOUNT_ERRNOS, MountProcess, skip_unless_mountable
 from tests.mount.locking.test_directory_locks import open_directory
 
 pytestmark = pytest.mark.cluster
@@ -293,7 +293,7 @@ def test_synced_files_survive_a_crash_of_the_mount_and_the_cluster(
         lambda: (first.directory / "new").write_text("for the directory below"),
         (first.directory / "folder").mkdir,
     ):
-        assert _errno_of(call) == errno.ENOTCONN
+        assert _errno_of(call) in DEAD_MOUNT_ERRNOS
     for name in cluster.nodes:
         cluster.kill(name)
     for name in cluster.nodes:
@@ -323,7 +323,7 @@ def test_mount_killed_while_its_root_changes_returns_errors(
             client.write(f"/new.{number}", b"")  # reported to the mount while it dies
             mounted.process.kill()
             mounted.process.wait(_TIMEOUT_S)
-            assert _errno_of(lambda: os.listdir(mounted.directory)) == errno.ENOTCONN
+            assert _errno_of(lambda: os.listdir(mounted.directory)) in DEAD_MOUNT_ERRNOS
             mounted.start()
     assert mounted.stop() == 0
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.conftest import SharedDirectory
+from tests.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
@@ -74,6 +74,7 @@ def test_git_clones_commits_and_checks_out_across_mounts(place: SharedDirectory,
     git(place.there / "clone", "fsck", "--strict")
     assert git(place.there / "clone", "status", "--short") == ""
     git(place.there / "clone", "checkout", "--quiet", "-b", "branch", "HEAD~1")
+    wait_for_kernel_cache_expiry()
     assert not (clone / "new").exists()
     git(source, "fetch", "--quiet", clone, "master:copy")
     assert git(source, "log", "--format=%s", "copy") == "Two\nOne\n"

@@ -36,6 +36,7 @@ class SpilledInode(NamedTuple):
     names_changed_ns: int
     has_local_mtime: bool
     kernel_cached_s: float
+    granted_s: float
 
     @classmethod
     def from_inode(cls, node: Inode) -> SpilledInode:
@@ -43,7 +44,7 @@ class SpilledInode(NamedTuple):
             node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
             node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision,
             node.names_revision, node.page_cache_revision, node.names_changed_ns, node.has_local_mtime,
-            node.kernel_cached_s,
+            node.kernel_cached_s, node.granted_s,
         )  # fmt: skip
 
     def to_inode(self, parent: Inode | None) -> Inode:
@@ -54,6 +55,7 @@ class SpilledInode(NamedTuple):
         node.page_cache_revision, node.names_changed_ns = self.page_cache_revision, self.names_changed_ns
         node.has_local_mtime = bool(self.has_local_mtime)
         node.kernel_cached_s, node.kernel_has_attributes = self.kernel_cached_s, True
+        node.granted_s = self.granted_s
         return node
 
 
@@ -63,6 +65,10 @@ class InodeSpillStore:
     def __init__(self) -> None:
         self._db: sqlite3.Connection | None = None
         self._has_failed = False
+
+    @property
+    def is_in_use(self) -> bool:
+        return self._db is not None
 
     def put(self, nodes: Sequence[SpilledInode]) -> bool:
         """Store these inodes. Return False, and store none, if the write fails, as on a full disk."""

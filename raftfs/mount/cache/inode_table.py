@@ -11,7 +11,7 @@ import asyncio
 import errno
 import time
 from collections import OrderedDict
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from itertools import islice
 from typing import Final
 
@@ -53,6 +53,8 @@ class InodeTable:
         self.spill_store = InodeSpillStore()
         # Set when too many inodes are in memory; ``spill_idle`` clears it.
         self.over_limit = asyncio.Event()
+        # Called before an inode is detached or merged into another, because the kernel may have cached its name.
+        self.on_name_lost: Callable[[Inode], None] = lambda node: None
 
     def __repr__(self) -> str:
         return (
@@ -77,6 +79,11 @@ class InodeTable:
             return node
         spilled = self.spill_store.pop_by_id(node_id)
         return None if spilled is None else self._restore_spilled(spilled)
+
+    def is_open(self, node_id: int) -> bool:
+        """Return True if this node ID belongs to a file that is open or has unsaved changes."""
+        node = self._nodes.get(node_id)
+        return node is not None and node.content is not None
 
     def child(self, parent: Inode, name: str) -> Inode | None:
         if (node := parent.children.get(name)) is not None:
@@ -203,6 +210,7 @@ class InodeTable:
             self._undo_inode_merge(node)
             self._remove_unused(node)
         elif node.parent is not None:
+            self.on_name_lost(node)
             node.former_path = self.path(node)
             if node.parent.children.get(node.name) is node:
                 del node.parent.children[node.name]
@@ -228,6 +236,7 @@ class InodeTable:
     def _merge_duplicate_inode(self, node: Inode, other: Inode) -> None:
         """Merge ``other`` into ``node``, which is the same file. If both are open, ``other`` becomes an open duplicate
         and retains its unsaved writes. Otherwise its node IDs become aliases of ``node``."""
+        self.on_name_lost(other)
         if other.parent is not None and other.parent.children.get(other.name) is other:
             del other.parent.children[other.name]
         other.parent, other.merged_into = None, node

@@ -80,6 +80,8 @@ class Inode:
         "content",
         "estale_thread",
         "former_path",
+        "granted_revision",
+        "granted_s",
         "has_local_mtime",
         "is_current",
         "is_moved_out",
@@ -92,6 +94,7 @@ class Inode:
         "merged_into",
         "moved_revision",
         "name",
+        "name_lost_s",
         "name_stale_s",
         "name_verified_s",
         "names_changed_ns",
@@ -134,10 +137,16 @@ class Inode:
         # When a program last looked up its name, and the last time that the store certainly had it under that name.
         self.looked_up_s = 0.0
         self.name_verified_s = float("-inf")
-        # When the kernel was last allowed to cache its name, and when a remote rename last made a cached name stale.
-        self.kernel_cached_s = self.name_stale_s = float("-inf")
+        # Until when the kernel may have its present name cached.
+        self.kernel_cached_s = float("-inf")
+        # When the mount learned that a cached name was outdated, and until when the kernel may have used that name.
+        self.name_lost_s = self.name_stale_s = float("-inf")
+        # True if the kernel was allowed to cache its attributes since ``open`` last invalidated them.
         self.kernel_has_attributes = False
-        # Its path before that rename, or before it was deleted, if known.
+        # When the kernel was last allowed that, unless they were invalidated since, and for which version (0: several).
+        self.granted_s = float("-inf")
+        self.granted_revision = FileRevision(0)
+        # Its path under that outdated name, or before it was deleted, if known.
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
         self.is_moved_out = False

@@ -12,7 +12,6 @@ from raftfs import limits, paths
 from raftfs.errors import RaftfsError
 from raftfs.models import Change, WatchEvent
 from raftfs.mount.cache.inodes import Inode
-from raftfs.mount.cache.kernel_names import note_renamed_from
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.revisions import StoreRevision
@@ -25,6 +24,7 @@ _IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 class CacheInvalidator:
     def __init__(self, view: CachedView) -> None:
         self._view, self._tree, self._validator = view, view.tree, view.validator
+        self._kernel = view.kernel
         self._refresh_tasks: dict[Inode, asyncio.Task[None]] = {}  # for stale open files
         # The paths of some directories that existed after the last reported change, whether or not they have an inode.
         self._existing_directories: set[str] = set()
@@ -58,13 +58,7 @@ class CacheInvalidator:
                 for each in self._tree.note_unreported_subtree_changes(moved_out, event.revision):
                     each.is_moved_out = each.content is not None
             if change.change in _IN_PLACE_CHANGES:
-                node = self._tree.find(change.path)
-                if change.path != self._tree.root_path and (parent := self._tree.find(paths.split(change.path)[0])):
-                    parent.note_child_changed(event.revision)
-                if node is not None and node.observed.revision < event.revision:
-                    self._mark_stale_and_refresh_if_open(node)
-                if node is self._tree.root:
-                    self._view.invalidate_root_attributes()
+                self._apply_change_in_place(change, event)
             elif change.path == self._tree.root_path:
                 self._existing_directories.clear()
                 self._mark_subtree_stale(self._tree.root, event.revision)
@@ -72,6 +66,19 @@ class CacheInvalidator:
             else:
                 self._apply_namespace_change(change, event)
                 self._note_implied_directories(change, event)
+
+    def _apply_change_in_place(self, change: Change, event: WatchEvent) -> None:
+        if change.path != self._tree.root_path and (parent := self._tree.find(paths.split(change.path)[0])):
+            parent.note_child_changed(event.revision)
+        if (node := self._tree.find(change.path)) is None:
+            return
+        if node.observed.revision < event.revision:
+            self._mark_stale_and_refresh_if_open(node)
+            self._kernel.invalidate_name_and_attributes(node)  # an overwrite may count as another file
+        elif not self._kernel.has_only_current_attributes(node):
+            self._kernel.invalidate_attributes(node)
+        if node is self._tree.root:
+            self._view.invalidate_root_attributes()
 
     def _apply_namespace_change(self, change: Change, event: WatchEvent) -> None:
         moved = None
@@ -83,7 +90,7 @@ class CacheInvalidator:
         if moved is not None:
             # Descriptors of the file, or of files below the directory, stay valid.
             parent, name = paths.split(change.path)
-            note_renamed_from(moved, change.source or change.path)
+            self._kernel.expire_lost_name(moved)
             self._tree.move(moved, self._tree.ensure_directory_inode(parent), name, event.revision)
         elif existing is not None:
             if change.change in ("removed", "renamed"):
@@ -107,6 +114,8 @@ class CacheInvalidator:
         parent.note_child_changed(event.revision)
         if parent is self._tree.root:
             self._view.invalidate_root_attributes()
+        elif parent.names_revision < event.revision:  # otherwise the kernel has made this or a later change
+            self._kernel.invalidate_attributes(parent)
         self._tree.note_name_change(parent, event.revision, event.time_ms)
 
     def _note_implied_directories(self, change: Change, event: WatchEvent) -> None:
@@ -129,6 +138,8 @@ class CacheInvalidator:
             if directory is None:
                 continue
             directory.note_possible_child_name(name)
+            directory.note_child_changed(event.revision)
+            self._kernel.invalidate_attributes(directory)
             if directory.observed.revision < event.revision:
                 self._mark_stale_and_refresh_if_open(directory)
                 if directory is self._tree.root:
@@ -161,7 +172,8 @@ class CacheInvalidator:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     def _mark_subtree_stale(self, top: Inode, revision: StoreRevision) -> None:
-        for node in self._tree.note_unreported_subtree_changes(top, revision):
+        for node in self._view.invalidate_subtree(top, revision):
             self._mark_stale_and_refresh_if_open(node)
+            self._kernel.invalidate_name_and_attributes(node)
             if not node.is_new:
                 node.possible_names = None

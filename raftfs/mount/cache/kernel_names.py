@@ -1,7 +1,7 @@
 """Handles system calls that arrive through a stale name in the kernel's dentry cache.
 
-For a few milliseconds after a lookup, the kernel resolves a path from its cache. If another machine has just replaced
-or moved a component, the call reaches the old file. That is acceptable for ``stat``, but an ``open`` or a failed lookup
+The kernel resolves a path from its cache. If another machine has just replaced or moved a component, and that name has
+not expired yet, the call reaches the old file. That is acceptable for ``stat``, but an ``open`` or a failed lookup
 must reflect the current path. The mount replies ESTALE, and the kernel resolves the whole path again, once.
 
 The mount cannot distinguish such a call from one through the new name, a directory descriptor or the working directory,
@@ -14,75 +14,132 @@ from __future__ import annotations
 
 import asyncio
 import errno
+from collections.abc import Iterator
 from functools import reduce
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from raftfs import paths
 from raftfs.mount.cache.inodes import Inode
-from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.channel import FuseError
 
 _BYPASS_S: Final = 10.0
-"""For this long after an ESTALE, every lookup queries the store and the kernel caches nothing. On a busy machine the
-retry may come late, and a second ESTALE would reach the program."""
+"""For this long after a name has caused ESTALE, its lookups query the store and are not cached. It may be replaced
+again during the retry, and a second ESTALE would reach the program."""
 _LOOKUP_TO_USE_S: Final = 1.0
-"""The longest time from a path lookup to the request that uses it, including the time for which names are cached."""
+"""The longest time from a path lookup to the request that uses it, and from ESTALE to the retry."""
+
+
+class _Rejection(NamedTuple):
+    """A thread's last ESTALE, and the inode whose name caused it."""
+
+    at_s: float
+    node_id: int
 
 
 class OpenSyscallInfo(NamedTuple):
     """An ``open`` call that started no later than ``started_s``. ``may_be_cached``: the kernel may have skipped the
-    lookup. ``is_retry``: the call is a retry after ESTALE, for which the kernel repeats the lookup."""
+    lookup. ``rejection``: the ESTALE after which the call may be a retry, for which the kernel repeats the lookup."""
 
     thread: int
     started_s: float
     may_be_cached: bool
-    is_retry: bool
+    rejection: _Rejection | None
 
 
 def _now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def note_renamed_from(node: Inode, source: str) -> None:
-    """Record that an inode was renamed from ``source``, a path that the kernel may have cached."""
-    if (now_s := _now_s()) < node.kernel_cached_s + _LOOKUP_TO_USE_S:
-        if node.kernel_cached_s > node.name_stale_s:  # else the kernel has the name from before an earlier rename
-            node.former_path = source
-        node.name_stale_s = now_s
+def note_name_lost(node: Inode, path: str | None) -> None:
+    """Record that the store no longer has an inode at ``path``, which the kernel may have cached."""
+    now_s = _now_s()
+    was_cached_again = node.kernel_cached_s > node.name_lost_s  # otherwise the kernel has an even earlier name
+    if was_cached_again and now_s < node.kernel_cached_s + _LOOKUP_TO_USE_S:
+        node.former_path = path
+        node.name_lost_s = now_s
+        node.name_stale_s = max(now_s, node.kernel_cached_s)
+        node.kernel_cached_s = min(now_s, node.kernel_cached_s)
+
+
+def has_unexpired_stale_name(node: Inode) -> bool:
+    return _now_s() < node.name_stale_s
+
+
+def _path_upward(node: Inode) -> Iterator[Inode]:
+    component: Inode | None = node
+    while component is not None:
+        yield component
+        component = component.parent
+
+
+def _stale_component(node: Inode) -> Inode | None:
+    """Return the inode or its nearest ancestor that the kernel may have reached through an outdated name."""
+    since_s = _now_s() - _LOOKUP_TO_USE_S
+    return next((one for one in _path_upward(node) if one.name_stale_s >= since_s), None)
 
 
 def stale_cached_path(node: Inode) -> str | None:
     """Return the outdated cached path through which the kernel may have reached an inode, if any."""
-    since_s, names = _now_s() - _LOOKUP_TO_USE_S, []
-    while node.parent is not None and node.name_stale_s < since_s:
-        names.append(node.name)
-        node = node.parent
-    if node.node_id == abi.ROOT_NODE_ID or node.kernel_cached_s < since_s:
+    if (stale := _stale_component(node)) is None:
         return None
-    return reduce(paths.join, reversed(names), node.former_path or node.entry.path)
+    names = [one.name for one in takewhile(lambda one: one is not stale, _path_upward(node))]
+    return reduce(paths.join, reversed(names), stale.former_path or stale.entry.path)
 
 
 class StaleNameGuard:
+    """Rejects calls through stale names. The kernel reports all threads of other PID namespaces as thread 0."""
+
     def __init__(self) -> None:
-        self.bypass_until_s = float("-inf")  # until this loop time, every lookup queries the store
-        self._rejected_at_s: dict[int, float] = {}  # thread -> time of its last ESTALE
+        self._rejections: dict[int, _Rejection] = {}  # by thread
+        self._bypassed_until_s: dict[str, float] = {}  # by file name, in any directory
+
+    def is_bypassed(self, name: str) -> bool:
+        return name in self._bypassed_until_s and _now_s() <= self._bypassed_until_s[name]
+
+    def may_be_retrying(self, thread: int) -> bool:
+        """Return True if a thread may be repeating a call after ESTALE, so that its lookups must query the store."""
+        return self._recent_rejection(thread) is not None
+
+    def _recent_rejection(self, thread: int) -> _Rejection | None:
+        rejection = self._rejections.get(thread)
+        if rejection is None or _now_s() > rejection.at_s + _LOOKUP_TO_USE_S:
+            return None
+        return rejection
+
+    def note_call_complete(self, thread: int) -> None:
+        """Record that a thread's call has passed its last check, so that its next call is no retry."""
+        if thread:
+            self._rejections.pop(thread, None)
 
     def reject_if_path_is_stale(self, node: Inode, thread: int) -> None:
         """Raise FuseError (ESTALE) if the thread may have reached the inode through a stale name."""
-        if (
-            stale_cached_path(node) is not None
-            and _now_s() > self._rejected_at_s.get(thread, float("-inf")) + _LOOKUP_TO_USE_S
-        ):
-            raise self._reject_with_estale(thread)
+        self._reject_unless_retried(node, thread, self._recent_rejection(thread))
+
+    def _reject_unless_retried(self, node: Inode, thread: int, rejection: _Rejection | None) -> None:
+        stale = _stale_component(node)
+        if stale is not None and not (rejection is not None and _is_covered_by_retry(node, stale, rejection)):
+            raise self._reject_with_estale(thread, stale)
+
+    def reject_getattr_if_stale(self, node: Inode, thread: int) -> None:
+        """Raise FuseError (ESTALE) for a closed file whose outdated name the kernel still has, because the expiry waits
+        for a lock. Other files are exempt, because the kernel does not retry ``fstat``."""
+        is_closed_file = node.content is None and not node.is_directory
+        if is_closed_file and has_unexpired_stale_name(node) and not self.may_be_retrying(thread):
+            node.estale_thread = thread  # this may be the permission check of an ``open``
+            raise self._reject_with_estale(thread, node)
 
     def inspect_open_syscall(self, node: Inode, thread: int) -> OpenSyscallInfo:
         """Estimate when a thread's ``open`` call started, and whether it may have used a cached name. The kernel looks
         up the name just before opening, unless the name is cached or is /proc/self/fd/N."""
-        now_s, rejected_s = _now_s(), self._rejected_at_s.pop(thread, None)
-        is_retry = rejected_s is not None and node.looked_up_s >= rejected_s
-        may_be_cached = now_s < node.kernel_cached_s + _LOOKUP_TO_USE_S and not is_retry
+        now_s = _now_s()
+        rejection = self._recent_rejection(thread)
+        self.note_call_complete(thread)
+        was_looked_up_again = rejection is not None and node.looked_up_s >= rejection.at_s
+        cached_until_s = max(node.kernel_cached_s, node.name_stale_s)
+        may_be_cached = now_s < cached_until_s + _LOOKUP_TO_USE_S and not was_looked_up_again
         started_s = now_s if may_be_cached or now_s >= node.looked_up_s + _LOOKUP_TO_USE_S else node.looked_up_s
-        return OpenSyscallInfo(thread, started_s, may_be_cached, rejected_s is not None)
+        return OpenSyscallInfo(thread, started_s, may_be_cached, rejection)
 
     def reject_open_if_stale(self, node: Inode, call: OpenSyscallInfo, *, has_name: bool) -> None:
         """Raise FuseError (ESTALE), which makes the kernel resolve the path again, if an ``open`` may have reached the
@@ -92,19 +149,29 @@ class StaleNameGuard:
         reaches it again after ESTALE already has the file open, and is using /proc/self/fd.
         """
         if has_name:
-            if call.is_retry or stale_cached_path(node) is None:
-                return
-        elif not node.is_directory:
+            self._reject_unless_retried(node, call.thread, call.rejection)
+            return
+        if not node.is_directory:
             was_named = node.name_verified_s >= node.looked_up_s and not call.may_be_cached
-            if was_named or (call.thread and node.estale_thread == call.thread):
+            was_named_in_retry = call.rejection is not None and node.name_verified_s >= call.rejection.at_s
+            if was_named or was_named_in_retry or (call.thread and node.estale_thread == call.thread):
                 return
             node.estale_thread = call.thread
-        raise self._reject_with_estale(call.thread)
+        raise self._reject_with_estale(call.thread, _stale_component(node) or node)
 
-    def _reject_with_estale(self, thread: int) -> FuseError:
+    def _reject_with_estale(self, thread: int, stale: Inode) -> FuseError:
         now_s = _now_s()
-        self._rejected_at_s = {one: at_s for one, at_s in self._rejected_at_s.items() if at_s > now_s - _BYPASS_S} | {
-            thread: now_s
-        }
-        self.bypass_until_s = now_s + _BYPASS_S
+        self._rejections = {one: last for one, last in self._rejections.items() if self.may_be_retrying(one)}
+        self._rejections[thread] = _Rejection(now_s, stale.node_id)
+        self._bypassed_until_s = {name: end_s for name, end_s in self._bypassed_until_s.items() if end_s > now_s}
+        name = stale.name if stale.former_path is None else paths.split(stale.former_path)[1]
+        self._bypassed_until_s[name] = now_s + _BYPASS_S
         return FuseError(errno.ESTALE)
+
+
+def _is_covered_by_retry(node: Inode, stale: Inode, rejection: _Rejection) -> bool:
+    """Return True if a retry that reaches ``node`` cannot have used the outdated name of ``stale``: that name was lost
+    before the retry, or the retry has looked it up, or starts below the same directory, as a relative path does."""
+    if stale.name_lost_s <= rejection.at_s or stale.looked_up_s >= rejection.at_s:
+        return True
+    return any(one.node_id == rejection.node_id for one in _path_upward(node))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
 from raftfs.errors import RaftfsError
@@ -41,6 +42,7 @@ class LookupPrefetcher:
             return
         cursor, progress.cursor = progress.cursor, None
         progress.misses, progress.miss_threshold = 0, min(2 * progress.miss_threshold, _MISSES_MAX)
+        sent_s = asyncio.get_running_loop().time()
         try:
             page = await self._store.read_directory_page(path, _PAGE_ENTRIES, cursor)
         except TRANSIENT_ERRORS:
@@ -48,6 +50,8 @@ class LookupPrefetcher:
         except RaftfsError:  # the lookup itself will report the error
             return
         progress.cursor = page.next
+        if cursor is None:  # later pages have the revision of the first
+            self._validator.note_store_revision(page.revision, sent_s)
         if not await self._validator.was_directory_moved_or_removed(directory, path, page.revision):
             for entry in page.entries:
                 if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].ref_count:

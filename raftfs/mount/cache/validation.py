@@ -3,29 +3,40 @@
 The store numbers its changes, and a watch reports each one a moment later. If the mount has applied all changes up to
 the store's current revision, every cached inode is current.
 
-For names and attributes, a response stays valid for as long as the request took, at most 20 ms, and the kernel may
-cache them equally long. ``open`` must see everything that was closed before, so it needs a request that was sent after
-the call started. Any response that includes the store's revision serves as a validation.
+Closed files and directories are *trusted* for almost a second after sending the last request whose revision the watch
+has reached. They are then as current as the watch, and writes by other clients cause no requests. For open files and
+symbolic links, a response is *fresh* only for as long as the request took, at most 20 ms. ``open`` must see everything
+that was closed before, so it needs a request that was sent after the call started. Any response that includes the
+store's revision serves as a validation.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftfs.errors import NotADirectory, NotFound, Unavailable
+from raftfs import limits
+from raftfs.errors import NotADirectory, NotFound, RaftfsError, Unavailable
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.store_client import MountClient
 from raftfs.revisions import StoreRevision
 
+_TRUST_S: Final = 0.9 * limits.MOUNT_STALENESS_S_MAX  # the rest is for invalidating the kernel's cache
 _FRESH_S_MIN: Final = 0.002  # the shortest time for which a validation holds
 _FRESH_S_MAX: Final = 0.02  # the longest, even if the store is slow
 _LISTING_WAIT_S_MAX: Final = 0.03  # how long a listing waits for the watch, which polls for changes every 20 ms
 _CATCH_UP_TIMEOUT_S: Final = 5.0
 _LONG_CATCH_UP_TIMEOUT_S: Final = 120.0  # applies when data would otherwise be lost
 _OWN_CHANGES_MAX: Final = 100  # local changes that are tracked while earlier revisions are still unreported
+_UNREACHED_MAX: Final = 1000  # responses that are tracked until the watch reaches their revision
+
+
+class _Response(NamedTuple):
+    revision: StoreRevision
+    sent_s: float
 
 
 class CacheValidator:
@@ -47,6 +58,12 @@ class CacheValidator:
         self.latency_s = _FRESH_S_MIN
         # Until then, ``_store_revision`` counts as current for names and attributes.
         self._fresh_until_s = float("-inf")
+        # The responses whose revisions the watch has not reached yet, oldest first.
+        self._unreached: deque[_Response] = deque(maxlen=_UNREACHED_MAX)
+        # Until then, the cache lacks no change that is older than ``_TRUST_S``.
+        self._trusted_until_s = float("-inf")
+        # True from a failed revision request until the next response with a revision.
+        self._has_failed = False
         # The revision request in flight, shared by all callers.
         self._fetch_task: asyncio.Task[None] | None = None
         # Set whenever a change is applied. Waiters clear it first.
@@ -69,7 +86,25 @@ class CacheValidator:
             self._own_changes = {
                 first: last for first, last in self._own_changes.items() if first > self._tree.applied_revision
             }
+        self._extend_trust()
         self._change_applied.set()
+
+    def _extend_trust(self) -> None:
+        while self._unreached and self._unreached[0].revision <= self._tree.applied_revision:
+            self._trusted_until_s = max(self._trusted_until_s, self._unreached.popleft().sent_s + _TRUST_S)
+
+    def trust_left_s(self) -> float:
+        """Return for how long current inodes may be used without a request, unless the watch reports a change."""
+        return max(0.0, self._trusted_until_s - asyncio.get_running_loop().time())
+
+    def renew_trust(self, age_s_max: float) -> None:
+        """Request the revision in the background if the last response is older. Rejected requests are not repeated."""
+        if not self._has_failed and asyncio.get_running_loop().time() > self.sent_s + age_s_max:
+            self._start_fetching_revision()
+
+    def end_trust(self) -> None:
+        self._unreached.clear()
+        self._trusted_until_s = float("-inf")
 
     def note_local_change_revisions(self, first: int, last: int) -> None:
         """Record that a local change got the revisions ``first`` to ``last``, which the store has thus reached."""
@@ -84,6 +119,9 @@ class CacheValidator:
         self._store_revision, self.sent_s = max(self._store_revision, revision), max(self.sent_s, sent_s)
         self.latency_s = min(max(_FRESH_S_MIN, now_s - sent_s), _FRESH_S_MAX)
         self._fresh_until_s = max(self._fresh_until_s, now_s + self.latency_s)
+        self._has_failed = False
+        self._unreached.append(_Response(revision, sent_s))
+        self._extend_trust()
 
     def remaining_ttl_s(self) -> float:
         if self._tree.applied_revision < self._store_revision:
@@ -93,7 +131,7 @@ class CacheValidator:
     async def listing_ttl_s(self, started_s: float) -> float:
         """Return how long the kernel may cache the current entries of a listing: as long as the listing has taken since
         ``started_s``. Return 0 if the watch lags too much to know which entries are current."""
-        if not self.is_validation_fresh():
+        if not (self.trust_left_s() or self.is_validation_fresh()):
             await self._fetch_revision_coalesced()
             reached = self._store_revision
             with suppress(TimeoutError):
@@ -112,17 +150,17 @@ class CacheValidator:
             and asyncio.get_running_loop().time() < self._fresh_until_s + grace_s
         )
 
-    async def is_cache_confirmed_current(self, since_s: float | None = None) -> bool:
-        """Return True if the cache is current, or was at some time after ``since_s``; False if the watch is lagging.
+    def is_fresh(self, node: Inode) -> bool:
+        """Return True if the whole cache or this inode was validated a moment ago. Sends no request."""
+        if not node.is_current:
+            return False
+        was_just_fetched = asyncio.get_running_loop().time() < node.observed.sent_s + self.latency_s
+        return was_just_fetched or self.is_validation_fresh()
 
-        Fetch the store's revision if the last response is too old, and raise the store's error if that fails.
-        """
-        now_s = asyncio.get_running_loop().time()
-        while self._tree.applied_revision >= self._store_revision:
-            if self._fresh_until_s >= now_s if since_s is None else self.sent_s >= since_s:
-                return True
-            await self._fetch_revision_coalesced()
-        return False
+    def was_current_since(self, node: Inode, since_s: float) -> bool:
+        """Return True if the inode is known to have been current at some time after ``since_s``. Sends no request."""
+        is_cache_current = self.sent_s >= since_s and self._tree.applied_revision >= self._store_revision
+        return node.is_current and (is_cache_current or node.observed.sent_s >= since_s)
 
     async def wait_for_watch_to_catch_up(self, *, data_at_risk: bool = False) -> None:
         """Wait until the watch has reported all current changes: up to 5 s, or 2 minutes with ``data_at_risk``.
@@ -147,12 +185,14 @@ class CacheValidator:
             )
 
     async def was_directory_moved_or_removed(
-        self, directory: Inode, path: str, revision: StoreRevision | None = None
+        self, directory: Inode, path: str, revision: StoreRevision | None = None, inode: int | None = None
     ) -> bool:
         """Return True if ``directory`` was renamed or deleted, so that a response about a name below its old ``path``
-        describes another directory. ``revision`` is the response's revision, if known. Programs may still use the
-        directory through a descriptor before the watch reports the change."""
+        describes another directory. Programs may still use the directory through a descriptor before the watch reports
+        the change. ``revision`` is the response's revision, and ``inode`` the one that it found at ``path``."""
         is_known = directory is self._tree.root or (revision is not None and revision <= self._tree.applied_revision)
+        if inode is not None and inode == directory.entry.inode:
+            is_known = True
         if not (is_known or directory.is_new) and self._tree.path(directory) == path:
             with suppress(NotFound, NotADirectory):
                 observed = await self._store.read_entry(path, is_directory=True)
@@ -164,15 +204,22 @@ class CacheValidator:
 
     async def _fetch_revision_coalesced(self) -> None:
         """Fetch the store's revision. Concurrent callers share one request."""
+        await asyncio.shield(self._start_fetching_revision())
+
+    def _start_fetching_revision(self) -> asyncio.Task[None]:
         if self._fetch_task is None:
             self._fetch_task = asyncio.create_task(self._fetch_revision())
             self._fetch_task.add_done_callback(_mark_exception_retrieved)
-        await asyncio.shield(self._fetch_task)
+        return self._fetch_task
 
     async def _fetch_revision(self) -> None:
         try:
             observed = await self._store.read_entry(self._tree.root_path, is_directory=True)
             self.note_store_revision(observed.revision, observed.sent_s)
+        except RaftfsError:  # for example, the token was revoked
+            self._has_failed = True
+            self.end_trust()
+            raise
         finally:
             self._fetch_task = None
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import stat
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from raftfs import paths
@@ -15,7 +16,9 @@ from raftfs.errors import NotADirectory, NotFound
 from raftfs.mount.cache import replies
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import Inode, LinkStatOverride, decode_file_name
+from raftfs.mount.cache.kernel_cache import KernelCache
 from raftfs.mount.cache.kernel_names import StaleNameGuard, stale_cached_path
+from raftfs.mount.cache.listings import ListingCache
 from raftfs.mount.cache.lookup_prefetch import LookupPrefetcher
 from raftfs.mount.cache.permissions import WritePermissions
 from raftfs.mount.cache.replies import Owner
@@ -23,7 +26,7 @@ from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.kernel.thread_status import is_in_create_syscall, shares_pid_namespace
-from raftfs.mount.store_client import EntryAtRevision, MountClient
+from raftfs.mount.store_client import EntryAtRevision, LookupResult, MountClient
 from raftfs.revisions import StoreRevision
 
 _WRITEBACK_TTL_S: Final = 1.0
@@ -34,6 +37,14 @@ _LINK_OVERRIDE_S: Final = 10.0  # how long after ``link`` its caller may compare
 _ROOT_TTL_S: Final = 600
 """How long the kernel caches the mounted directory's attributes, unless the mount invalidates them. This lets `umount`
 and `stat` work without a cluster, and after the mount process has died."""
+
+
+class DirectoryCheck(NamedTuple):
+    """The store's ``revision`` at about ``checked_s``, and that of a directory's last change of names, if known."""
+
+    revision: StoreRevision
+    names_revision: StoreRevision | None
+    checked_s: float
 
 
 class CachedView:
@@ -47,7 +58,7 @@ class CachedView:
         validator: CacheValidator,
         invalidate_pages: Callable[[Inode], Awaitable[None]],
         invalidate_attributes: Callable[[Inode], None],
-        invalidate_on_open: Callable[[int], None],
+        invalidate_attributes_now: Callable[[int], None],
         *,
         writes_back: bool = False,
         copies_links: bool = False,
@@ -58,15 +69,29 @@ class CachedView:
         # ``_invalidate_pages`` returns once the kernel has dropped a file's cached pages. ``_invalidate_attributes``
         # makes the kernel request the mounted directory's attributes again.
         self._invalidate_pages, self._invalidate_attributes = invalidate_pages, invalidate_attributes
-        # Synchronously invalidates the attributes of a file that is being opened, by node ID.
-        self._invalidate_on_open = invalidate_on_open
+        self.kernel = KernelCache(tree, validator, invalidate_attributes_now, lambda: invalidate_attributes(tree.root))
+        self.listings = ListingCache()
         self._invalidation_locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by node ID
-        self.permissions = WritePermissions(store, tree, lambda: invalidate_attributes(tree.root))
+        self.permissions = WritePermissions(store, tree, self._invalidate_all_attributes)
         # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
         self.name_guard, self._prefetcher = StaleNameGuard(), LookupPrefetcher(store, tree, validator)
         # Called with a directory after a local name change, if the store's format does not record its time.
         self.on_unrecorded_name_change: Callable[[Inode], None] = lambda directory: None
+
+    def _invalidate_all_attributes(self) -> None:
+        self.kernel.revoke_all()
+        self._invalidate_attributes(self.tree.root)
+
+    def is_usable(self, node: Inode) -> bool:
+        """Return True if a cached inode may be shown without a request."""
+        needs_fresh = node.content is not None or node.file_type == stat.S_IFLNK or self._has_writeback_ttl(node)
+        if node.is_current and not needs_fresh and self.validator.trust_left_s():
+            return True
+        return self.validator.is_fresh(node)
+
+    def _has_writeback_ttl(self, node: Inode) -> bool:
+        return self.writes_back and (node.is_directory or node.is_new)
 
     def path(self, node: Inode) -> str:
         """Return the inode's path in the store. Raise FuseError (ESTALE) if the file was deleted or replaced."""
@@ -87,29 +112,30 @@ class CachedView:
     def look_up(self, request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
         """Handle LOOKUP.
 
-        A known name is served from the cache if that was validated within the last few milliseconds. An unknown name
-        goes to the store, because a program may have just learned of a new file and must find it.
+        A known name is served from the cache. An unknown name goes to the store, because a program may have just
+        learned of a new file and must find it.
         """
         parent, name = self.tree[request.node_id], decode_file_name(request.body[:-1])
         node, now_s = self.tree.child(parent, name), asyncio.get_running_loop().time()
-        is_fresh = self.validator.is_validation_fresh() and now_s > self.name_guard.bypass_until_s
-        if node is not None and (node.is_new or (node.is_current and is_fresh)):
-            return self._record_lookup_and_reply(node, now_s, self.validator.sent_s)
+        if node is not None and (node.is_new or self._may_look_up_in_cache(node, request.pid, now_s)):
+            return self._record_lookup_and_reply(node, request.pid, now_s)
         if not parent.may_have_child_named(name) and self.validator.is_validation_fresh(_WRITEBACK_TTL_S):
             raise FuseError(errno.ENOENT)
         return self._look_up_in_store(parent, name, now_s, request.pid)
 
+    def _may_look_up_in_cache(self, node: Inode, thread: int, since_s: float) -> bool:
+        if self.name_guard.is_bypassed(node.name) or self.name_guard.may_be_retrying(thread):
+            return self.validator.was_current_since(node, since_s)
+        if since_s < node.kernel_cached_s:  # the kernel asks despite its cache, so it is about to create the name
+            return self.validator.is_fresh(node)
+        return self.is_usable(node)
+
     async def _look_up_in_store(self, parent: Inode, name: str, since_s: float, thread: int) -> Reply:
         if is_miss := self._cached_child_if_current(parent, name) is None:
             await self._prefetcher.prefetch_if_due(parent)
-        validate_since_s = since_s if since_s <= self.name_guard.bypass_until_s else None
-        is_checked = self._cached_child_if_current(
-            parent, name
-        ) is not None and await self.validator.is_cache_confirmed_current(validate_since_s)
-        if is_checked and (
-            known := self._cached_child_if_current(parent, name)
-        ):  # it may have changed during validation
-            return self._record_lookup_and_reply(known, since_s, self.validator.sent_s)
+            listed = self._cached_child_if_current(parent, name)
+            if listed is not None and self._may_look_up_in_cache(listed, thread, since_s):
+                return self._record_lookup_and_reply(listed, thread, since_s)
         try:
             node = await self.fetch_child(parent, name)
         except FuseError:
@@ -118,7 +144,7 @@ class CachedView:
             raise
         if is_miss:
             self._prefetcher.note_cache_miss(parent)
-        return self._record_lookup_and_reply(node, since_s, node.observed.sent_s, self.validator.latency_s)
+        return self._record_lookup_and_reply(node, thread, since_s, self.validator.latency_s)
 
     async def _exists_under_old_parent_path(self, parent: Inode, name: str) -> bool:
         """Return True if a name that ``parent`` lacks exists under that directory's path before a remote rename. The
@@ -135,17 +161,32 @@ class CachedView:
         node = self.tree.child(parent, name)
         return node if node is not None and node.is_current else None
 
-    def _record_lookup_and_reply(self, node: Inode, since_s: float, verified_s: float, ttl_s: float = 0.0) -> bytes:
-        """Return the LOOKUP reply for a call made at ``since_s``. The store certainly had the file under this name at
-        ``verified_s``. The reply is valid for at least ``ttl_s``, even if the rest of the cache is not."""
-        node.looked_up_s, node.name_verified_s = since_s, max(node.name_verified_s, verified_s)
+    def _record_lookup_and_reply(self, node: Inode, thread: int, since_s: float, ttl_s: float = 0.0) -> bytes:
+        """Return the LOOKUP reply for a call made at ``since_s``. It is valid for at least ``ttl_s``, even if the rest
+        of the cache is not."""
+        node.looked_up_s = since_s
+        node.name_verified_s = max(node.name_verified_s, node.observed.sent_s)
+        if self.validator.was_current_since(node, since_s):
+            node.name_verified_s = max(node.name_verified_s, since_s)
+        if self.name_guard.may_be_retrying(thread):
+            return self.reference_and_encode_lookup(node)
         return self.reference_and_encode_lookup(node, max(ttl_s, self.validator.remaining_ttl_s()))
 
-    def reference_and_encode_lookup(self, node: Inode, ttl_s: float = 0.0, attributes: bytes | None = None) -> bytes:
-        """Return a lookup reply, and count the reference that it gives the kernel. If the inode is current, the kernel
-        may cache the reply for ``ttl_s``. ``attributes``: the encoded attributes, if the caller already has them."""
+    def reference_and_encode_lookup(
+        self, node: Inode, ttl_s: float | None = None, attributes: bytes | None = None
+    ) -> bytes:
+        """Return a lookup reply, and count the reference that it gives the kernel. ``ttl_s``: as for
+        ``_grant_kernel_ttl``. ``attributes``: the encoded attributes, if the caller already has them."""
         self.tree.increment_lookup_count(node)
-        return replies.lookup_reply(node, attributes or self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
+        granted_s = self._grant_kernel_ttl(node, ttl_s, includes_name=True)
+        return replies.lookup_reply(node, attributes or self.pack_attributes(node), granted_s)
+
+    def invalidate_subtree(self, top: Inode, revision: StoreRevision) -> list[Inode]:
+        """Record that a subtree may have unreported changes up to ``revision``. Return its in-memory inodes, which the
+        caller must mark as stale and invalidate in the kernel."""
+        if top.is_directory and self.tree.spill_store.is_in_use:
+            self.kernel.revoke_all()
+        return list(self.tree.note_unreported_subtree_changes(top, revision))
 
     def invalidate_root_attributes(self, *, is_watching: bool = True) -> None:
         """Invalidate the kernel's cached attributes of the mounted directory. ``is_watching``: later changes will be
@@ -153,47 +194,58 @@ class CachedView:
         self.is_watching = is_watching
         self._invalidate_attributes(self.tree.root)
 
-    def _grant_kernel_ttl(self, node: Inode, ttl_s: float) -> float:
-        """Decide and record for how many seconds the kernel may cache an inode's name and attributes.
+    def _grant_kernel_ttl(self, node: Inode, ttl_s: float | None, *, includes_name: bool) -> float:
+        """Decide and record for how many seconds the kernel may cache a reply. ``ttl_s``: for how long it is valid
+        without the watch; None for the result of a change, which is not cached.
 
-        Open files are never cached, so that readers see synced data immediately. With ``-o writeback``, remote changes
+        Open files are not cached, so that readers see synced data immediately. With ``-o writeback``, remote changes
         to directories may become visible later.
         """
         if node is self.tree.root and self.is_watching and node.is_current:
             return _ROOT_TTL_S
-        if self.writes_back and (node.is_directory or node.is_new):
+        if self._has_writeback_ttl(node):
             return _WRITEBACK_TTL_S
-        now_s = asyncio.get_running_loop().time()
-        if node.link_override is not None and now_s < node.link_override.until_s:
+        if node.link_override is not None and asyncio.get_running_loop().time() < node.link_override.until_s:
             return 0.0
-        if not (ttl_s and node.is_current) or node.content is not None or now_s <= self.name_guard.bypass_until_s:
+        if ttl_s is None or not node.is_current or node.content is not None or self.name_guard.is_bypassed(node.name):
             return 0.0
-        node.kernel_cached_s, node.kernel_has_attributes = now_s, True
-        return ttl_s
+        return self.kernel.grant(node, ttl_s, includes_name=includes_name)
 
-    async def fetch_child(self, parent: Inode, name: str, *, is_directory: bool = False) -> Inode:
+    async def fetch_child(self, parent: Inode, name: str) -> Inode:
         """Fetch a name in a directory from the store, and return its inode or raise FuseError (ENOENT)."""
         while True:
             known, path = self.tree.child(parent, name), self.child_path(parent, name)
             parent_path = paths.split(path)[0]
-            if known is not None:
-                is_directory = known.is_directory
-            try:
-                observed = await self.store.read_entry(path, is_directory=is_directory)
-            except (NotFound, NotADirectory):
-                if await self.validator.was_directory_moved_or_removed(parent, parent_path):
-                    continue
-                if known is not None:
-                    await self.detach_unless_moved(known, path)
-                raise FuseError(errno.ENOENT) from None
-            self.validator.note_store_revision(observed.revision, observed.sent_s)
-            is_known = known is not None and self.tree.is_same_file(known, observed.entry)
+            found = await self._look_up_and_note_revision(path)
+            observed = found.observed
+            is_known = observed is not None and known is not None and self.tree.is_same_file(known, observed.entry)
             if not is_known and await self.validator.was_directory_moved_or_removed(
-                parent, parent_path, observed.revision
+                parent, parent_path, found.revision, found.parent_inode
             ):
                 continue
+            if observed is None:
+                if known is not None:
+                    await self.detach_unless_moved(known, path)
+                raise FuseError(errno.ENOENT)
             if observed.revision >= parent.names_revision:  # otherwise the file may have been deleted since
                 return await self.get_or_add(parent, name, observed)
+
+    async def _look_up_and_note_revision(self, path: str) -> LookupResult:
+        sent_s = asyncio.get_running_loop().time()
+        found = await self.store.look_up(path)
+        if found.revision is not None:
+            self.validator.note_store_revision(found.revision, sent_s)
+        return found
+
+    async def check_directory(self, node: Inode) -> DirectoryCheck | None:
+        """Refetch a directory, following any renames. Return None if it no longer has a name."""
+        while (path := self.tree.path(node)) is not None:
+            found = await self._look_up_and_note_revision(path)
+            if found.observed is not None and self.tree.is_same_file(node, found.observed.entry):
+                node.update_entry(found.observed, self.tree.applied_revision)
+                return DirectoryCheck(found.observed.revision, found.names_revision, asyncio.get_running_loop().time())
+            await self.detach_unless_moved(node, path)
+        return None
 
     async def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the inode for an entry that was fetched or created, detaching any other file known under its name."""
@@ -243,8 +295,8 @@ class CachedView:
             if asyncio.get_running_loop().time() < override.until_s:
                 attributes = replies.replace_st_ino(self.pack_attributes(node), override.st_ino)
                 return replies.encode_attributes_reply(attributes, 0.0)
-        if (node.is_current and self.validator.is_validation_fresh()) or node.is_dirty or self.tree.path(node) is None:
-            return self.attributes_reply(node, self.validator.remaining_ttl_s())
+        if self.is_usable(node) or node.is_dirty or self.tree.path(node) is None:
+            return self._getattr_reply(node, request.pid)
         return self._fetch_attributes_and_reply(node, request.pid)
 
     def fake_hard_link_inode_once(self, copy: Inode, source: Inode, thread: int) -> None:
@@ -261,13 +313,17 @@ class CachedView:
         is_soft = node is self.tree.root or (self.has_soft_stat and shares_pid_namespace(thread))
         with suppress(TimeoutError):
             async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if is_soft else None):
-                if not (node.is_current and await self.validator.is_cache_confirmed_current() and node.is_current):
-                    await self.refresh(node)
+                await self.refresh(node)
+        return self._getattr_reply(node, thread)
+
+    def _getattr_reply(self, node: Inode, thread: int) -> bytes:
+        self.name_guard.reject_getattr_if_stale(node, thread)
         return self.attributes_reply(node, self.validator.remaining_ttl_s())
 
-    def attributes_reply(self, node: Inode, ttl_s: float = 0.0) -> bytes:
-        """Return a GETATTR or SETATTR reply, which the kernel may cache for ``ttl_s`` if the inode is current."""
-        return replies.encode_attributes_reply(self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
+    def attributes_reply(self, node: Inode, ttl_s: float | None = None) -> bytes:
+        """Return a GETATTR or SETATTR reply. ``ttl_s``: see ``_grant_kernel_ttl``."""
+        granted_s = self._grant_kernel_ttl(node, ttl_s, includes_name=False)
+        return replies.encode_attributes_reply(self.pack_attributes(node), granted_s)
 
     def pack_attributes(self, node: Inode) -> bytes:
         """Encode the attributes, without write permission bits where the mount's token cannot write."""
@@ -277,13 +333,18 @@ class CachedView:
     async def revalidate(self, node: Inode, since_s: float) -> bool:
         """Revalidate a file, and return True if it still has its name. Afterwards the mount knows every version that
         was closed before ``since_s``, and the kernel has no pages of an older one."""
-        is_checked = node.is_current and (
-            node.observed.sent_s >= since_s or await self.validator.is_cache_confirmed_current(since_s)
-        )
-        if is_checked and node.is_current:
+        if self.validator.was_current_since(node, since_s):
             await self.invalidate_old_pages(node)
             return self.tree.path(node) is not None
         return await self.refresh(node)
+
+    async def confirm_path(self, node: Inode) -> None:
+        """Refetch an inode that a program is about to change by name, unless it was validated a moment ago. The kernel
+        may have used a name that another machine has just moved or replaced, which ``name_guard`` then knows."""
+        if node is self.tree.root or self._has_writeback_ttl(node) or node.is_new:
+            return
+        if not (self.validator.is_validation_fresh() or self.validator.is_fresh(node)):
+            await self.refresh(node)
 
     async def fetch_small_file(self, node: Inode) -> bytes | None:
         """Fetch and revalidate a small, unopened file in one request. Return the data of the inode's version, or None
@@ -326,6 +387,7 @@ class CachedView:
         if node.page_cache_revision != node.entry.contents_revision or node.node_id in self._invalidation_locks:
             async with self._invalidation_locks.setdefault(node.node_id, asyncio.Lock()):
                 if node.page_cache_revision != (revision := node.entry.contents_revision):
+                    self.kernel.invalidate_open_inode(node)  # now, so that no timer does it later
                     await self._invalidate_pages(node)
                     node.page_cache_revision = revision
 
@@ -333,11 +395,3 @@ class CachedView:
         """Invalidate a file's pages, so that the kernel first writes those that were modified through a mapping."""
         async with self._invalidation_locks.setdefault(node.node_id, asyncio.Lock()):
             await self._invalidate_pages(node)
-
-    def invalidate_attributes_on_open(self, node: Inode) -> None:
-        """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size. With
-        ``-o writeback``, it may also have a directory's mtime from before the new files in it were saved."""
-        if node.kernel_has_attributes or node.is_directory:
-            node.kernel_has_attributes = False
-            for node_id in (node.node_id, *node.alias_ids):
-                self._invalidate_on_open(node_id)

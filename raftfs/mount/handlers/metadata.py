@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import errno
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, time_text
@@ -47,12 +47,13 @@ class MetadataHandlers:
         finally:
             self._tree.release(node)
 
-    @contextmanager
-    def rejecting_stale_names(self, node: Inode, thread: int) -> Iterator[None]:
+    @asynccontextmanager
+    async def rejecting_stale_names(self, node: Inode, thread: int) -> AsyncIterator[None]:
         """Guard an attribute change: raise FuseError (ESTALE), once, if the kernel may have reached the file through a
-        stale name. Open files are exempt, because the kernel does not retry calls on a descriptor."""
-        is_by_name = node.content is None and not node.is_directory
+        stale name. Open files and directories are exempt, because the kernel does not retry calls on a descriptor."""
+        is_by_name = not node.ref_count if node.is_directory else node.content is None
         if is_by_name:
+            await self._view.confirm_path(node)
             self._view.name_guard.reject_if_path_is_stale(node, thread)
         yield
         if is_by_name and self._tree.path(node) is None:  # the store has another file there, which is still unchanged
@@ -89,9 +90,12 @@ class MetadataHandlers:
         (name,) = abi.parse_names(request.body, abi.GET_XATTR.size)
         return _xattr_reply(size, xattrs.get_xattr_value(self._tree[request.node_id].metadata, name))
 
-    def list_xattrs(self, request: FuseRequest) -> Reply:
+    async def list_xattrs(self, request: FuseRequest) -> Reply:
+        node = self._tree[request.node_id]
+        if not (node.is_dirty or self._view.is_usable(node)):  # only for this call, the kernel needs no attributes
+            await self._view.refresh(node)
         size, _ = abi.GET_XATTR.unpack_from(request.body)
-        return _xattr_reply(size, xattrs.list_xattr_names(self._tree[request.node_id].metadata))
+        return _xattr_reply(size, xattrs.list_xattr_names(node.metadata))
 
     async def set_xattr(self, request: FuseRequest) -> Reply:
         size, flags = abi.SET_XATTR.unpack_from(request.body)
@@ -102,13 +106,13 @@ class MetadataHandlers:
         used = sum(len(key.encode()) + len((value or "").encode()) for key, value in after.items())
         if used > limits.METADATA_BYTES_MAX - _RESERVED_BYTES or len(after) > limits.METADATA_KEYS_MAX - _RESERVED_KEYS:
             raise FuseError(errno.ENOSPC)
-        with self.rejecting_stale_names(node, request.pid):
+        async with self.rejecting_stale_names(node, request.pid):
             await self.change_metadata(node, changes)
         return b""
 
     async def remove_xattr(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
-        with self.rejecting_stale_names(node, request.pid):
+        async with self.rejecting_stale_names(node, request.pid):
             await self.change_metadata(node, xattrs.metadata_changes_for_removexattr(node.metadata, request.body[:-1]))
         return b""
 

@@ -32,7 +32,7 @@ from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.store_client import EntryAtRevision
 from raftfs.mount.writeback import Writeback
-from raftfs.revisions import FileRevision
+from raftfs.revisions import FileRevision, StoreRevision
 
 T = TypeVar("T")
 
@@ -191,7 +191,7 @@ class NamespaceHandlers:
 
         result = await self._run_retrying_if_parent_moved(parent, name, create_directory)
         self._view.note_local_namespace_change(result.results[0].revision, result.revision, parent)
-        node = await self._view.fetch_child(parent, name, is_directory=True)
+        node = await self._view.fetch_child(parent, name)
         await self._writeback.note_new_directory(node, result.revision)
         return self._view.reference_and_encode_lookup(node)
 
@@ -217,11 +217,16 @@ class NamespaceHandlers:
             await node.content.prepare_for_unlink()
 
         async def remove(path: str) -> int:
+            self._view.name_guard.reject_if_path_is_stale(parent, request.pid)  # a first attempt may reveal that
             lease = self._locks.lease_for_paths(path)
             change = partial(self._store.remove_entry, path, is_directory=is_directory, lease=lease)
             return await self._change_unless_parent_moved(node, path, change)
 
-        revision = await self._run_retrying_if_parent_moved(parent, name, remove)
+        try:
+            revision = await self._run_retrying_if_parent_moved(parent, name, remove)
+        except NotFound:
+            self._view.name_guard.reject_if_path_is_stale(parent, request.pid)
+            raise
         self._view.note_local_namespace_change(revision, revision, parent)
         parent.drop_possible_child_name(name)
         if node is not None and (parent_path := self._tree.path(parent)) is not None:
@@ -263,6 +268,8 @@ class NamespaceHandlers:
     async def _detach_removed_inode(self, node: Inode, path: str) -> None:
         """Detach an inode after a local program has deleted or replaced the file at ``path``. If the inode is open,
         wait for the watch first: the file may have moved earlier, so that the program deleted a different one."""
+        if self._tree.path(node) == path:
+            self._view.kernel.note_local_removal(node)
         if node.content is not None:
             await self._view.detach_unless_moved(node, path)
         elif self._tree.path(node) == path:
@@ -282,6 +289,7 @@ class NamespaceHandlers:
         if flags & ~(_NO_REPLACE | _EXCHANGE):
             raise FuseError(errno.EINVAL)
         old, new = map(decode_file_name, abi.parse_names(request.body, names_offset))
+        await self._reject_if_source_is_stale(old, request)
         parent, target_parent = (
             self._get_directory_unless_stale(request.node_id, request),
             self._get_directory_unless_stale(target, request),
@@ -324,11 +332,8 @@ class NamespaceHandlers:
                 raise
         first_revision = result.revision - len(transaction.operations) + 1
         self._view.note_local_namespace_change(first_revision, result.revision, parent, target_parent)
-        moved.name_stale_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
-        if self._tree.applied_revision < result.revision:  # the watch will report remote changes under the old paths
-            for top in filter(None, (moved, existing if flags & _EXCHANGE else None)):
-                for node in self._tree.note_unreported_subtree_changes(top, result.revision):
-                    node.is_current = node.is_new
+        for top in filter(None, (moved, existing if flags & _EXCHANGE else None)):
+            self._note_renamed(top, result.revision)
         if flags & _EXCHANGE:
             assert existing is not None, "or the store had refused it"
             self._tree.set_location(moved, target_parent, new, result.revision)
@@ -341,6 +346,19 @@ class NamespaceHandlers:
                 self._tree.set_location(moved, target_parent, new, result.revision)
                 await self._detach_removed_inode(existing, target_path)
         return b""
+
+    async def _reject_if_source_is_stale(self, name: str, request: FuseRequest) -> None:
+        """The kernel looks up the target of a rename again, but may take the source from its cache."""
+        if (source := self._tree.child(self._tree[request.node_id], name)) is not None:
+            await self._view.confirm_path(source)
+            self._view.name_guard.reject_if_path_is_stale(source, request.pid)
+
+    def _note_renamed(self, top: Inode, revision: StoreRevision) -> None:
+        self._view.kernel.note_local_rename(top)
+        if self._tree.applied_revision < revision:  # the watch will report remote changes under the old paths
+            for node in self._view.invalidate_subtree(top, revision):
+                node.is_current = node.is_new
+                self._view.kernel.invalidate_attributes(node)
 
     async def _has_object_lock(self, *locations: str) -> bool:
         return any([await self._store.object_lock_config(path) for path in locations])

@@ -130,10 +130,11 @@ class OpenFiles:
     def open_inode(self, node: Inode, flags: int) -> bytes:
         """Open a file, and return the OPEN reply with its new handle."""
         content = self._ensure_content(node)
-        self._view.invalidate_attributes_on_open(node)
         node.ref_count += 1
         node.writers += _is_writable_open(flags)
         is_cached = node.page_cache_revision == node.entry.contents_revision and not node.alias_ids
+        is_reading = not (_is_writable_open(flags) or flags & os.O_TRUNC)
+        self._view.kernel.note_open(node, is_unchanged=is_cached and is_reading)
         node.page_cache_revision = node.entry.contents_revision
         if not is_cached and not _is_writable_open(flags):
             content.prefetch()

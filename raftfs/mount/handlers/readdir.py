@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import errno
 import stat
-from collections.abc import Collection
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftfs.disk.file_attributes import MODE, parse_mode
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import Entry, EntryList
 from raftfs.mount.cache import replies
 from raftfs.mount.cache.inodes import Inode, file_type_of
-from raftfs.mount.cache.view import CachedView
+from raftfs.mount.cache.listings import CachedListing, Dirent
+from raftfs.mount.cache.view import CachedView, DirectoryCheck
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import EntryAtRevision
 from raftfs.revisions import StoreRevision
@@ -24,20 +24,14 @@ _DOT_ENTRIES: Final = 2  # the entries ``.`` and ``..``
 _DIRENT_HEADER_BYTES: Final = len(replies.encode_dirent(0, b"", 0, 0))
 _EMPTY_LOOKUP_REPLY: Final = bytes(128)  # in place of a lookup reply: the kernel looks up the name when needed
 
-
-class _Dirent(NamedTuple):
-    """A directory entry for the kernel. ``entry`` is the store's entry, or None for ``.`` and ``..``."""
-
-    name: bytes
-    kind: int
-    st_ino: int
-    entry: Entry | None = None
+_OPEN_TO_READ_S: Final = 0.001  # a listing that starts this soon after ``opendir`` needs no second validation
 
 
 class OpenDirectory:
     """An open directory, read from the store in pages. Offsets 0 and 1 are ``.`` and ``..``; stored entries follow."""
 
-    def __init__(self, view: CachedView, node: Inode) -> None:
+    def __init__(self, view: CachedView, node: Inode, check: DirectoryCheck | None) -> None:
+        self._check = check  # from ``opendir``
         self._view, self._store, self._tree, self._node = view, view.store, view.tree, node
         node.ref_count += 1
         self._rewind()
@@ -46,7 +40,7 @@ class OpenDirectory:
         self._tree.release(self._node)
 
     def _rewind(self) -> None:
-        self._entries: list[Entry] = []  # the current page
+        self._entries: list[Dirent] = []  # the current page
         self._page_offset = _DOT_ENTRIES
         self._cursor: str | None = None  # where the listing continues after this page
         self._revision = StoreRevision(0)  # shared by all pages
@@ -81,12 +75,12 @@ class OpenDirectory:
             parts.append(_pack_dirent(dirent, next_offset))
         return b"".join(parts)
 
-    async def _entries_that_fit(self, offset: int, capacity: int, extra_bytes: int) -> list[tuple[int, _Dirent]]:
+    async def _entries_that_fit(self, offset: int, capacity: int, extra_bytes: int) -> list[tuple[int, Dirent]]:
         """Return (next offset, entry) pairs from ``offset`` on: as many as fit into ``capacity`` bytes if each needs
         ``extra_bytes`` more than in READDIR."""
         if offset < self._page_offset:
             self._rewind()  # the program has rewound the directory
-        found: list[tuple[int, _Dirent]] = []
+        found: list[tuple[int, Dirent]] = []
         while True:
             while offset - self._page_offset >= len(self._entries) and not self._is_last_page:
                 await self._fetch_next_page()
@@ -97,57 +91,91 @@ class OpenDirectory:
                 return found
             found.append((offset := offset + 1, dirent))
 
-    def _entry_at(self, offset: int) -> _Dirent | None:
+    def _entry_at(self, offset: int) -> Dirent | None:
         """Return the entry at an offset in the current page, or None past its end."""
         if offset < _DOT_ENTRIES:
             parent = self._node.parent
             node = self._node if offset == 0 or parent is None else parent
-            return _Dirent(b"." * (offset + 1), stat.S_IFDIR, node.st_ino)
+            return Dirent(b"." * (offset + 1), stat.S_IFDIR, node.st_ino)
         at = offset - self._page_offset
         if at >= len(self._entries):
             return None
-        entry = self._entries[at]
-        kind = file_type_of(entry, parse_mode(entry.metadata.get(MODE, "")))
-        return _Dirent(entry.name.encode(), kind, entry.inode or offset, entry)
+        return self._entries[at]
 
     async def _fetch_next_page(self) -> None:
         if self._tree.path(self._node) is None:
             raise FuseError(errno.ENOENT)
         if self._node.is_new:
-            self._page_offset += len(self._entries)
-            self._entries, self._is_last_page = self._unsaved_entries(), True
-            return
-        if self._cursor:
-            page = await self._store.read_directory_page(self._path, _PAGE_ENTRIES, self._cursor)
+            dirents, is_last = self._unsaved_dirents(), True
+        elif not self._cursor and (listing := await self._current_cached_listing()) is not None:
+            dirents, is_last = listing.dirents, True
         else:
-            page = await self._fetch_first_page()
+            dirents = await self._fetch_stored_dirents()
+            is_last = self._cursor is None
+        if is_last and not self._node.is_new and (unsaved := self._unsaved_dirents()):
+            stored = {dirent.name for dirent in dirents}
+            dirents = [*dirents, *(dirent for dirent in unsaved if dirent.name not in stored)]
         self._page_offset += len(self._entries)
-        self._entries = page.entries
-        self._cursor, self._revision, self._is_last_page = page.next, page.revision, page.next is None
-        if self._is_last_page:
-            self._entries = [*page.entries, *self._unsaved_entries({entry.name for entry in page.entries})]
+        self._entries, self._is_last_page = dirents, is_last
+
+    async def _current_cached_listing(self) -> CachedListing | None:
+        """Return the cached listing if it has every name that was created before this call."""
+        check, self._check = self._check, None
+        if self._view.listings.get(self._node) is None:
+            return None
+        if check is None or asyncio.get_running_loop().time() > check.checked_s + _OPEN_TO_READ_S:
+            check = await self._view.check_directory(self._node)
+        listing = self._view.listings.get(self._node)
+        if check is None or listing is None:
+            return None
+        if check.names_revision is not None and self._tree.has_format_6:
+            is_current = check.names_revision <= listing.revision
+        else:
+            is_current = check.revision <= self._tree.applied_revision
+        return listing if is_current else None
+
+    async def _fetch_stored_dirents(self) -> list[Dirent]:
+        is_first = not self._cursor
+        if is_first:
+            page = await self._fetch_first_page()
+        else:
+            page = await self._store.read_directory_page(self._path, _PAGE_ENTRIES, self._cursor)
+        self._cursor, self._revision = page.next, page.revision
+        first_offset = self._page_offset + len(self._entries)
+        dirents = [_to_dirent(entry, offset) for offset, entry in enumerate(page.entries, first_offset)]
+        if is_first and page.next is None:
+            self._view.listings.put(self._node, dirents, page.revision)
+        return dirents
 
     async def _fetch_first_page(self) -> EntryList:
         """Fetch the first page, following the directory if another machine has just renamed it."""
         while (path := self._tree.path(self._node)) is not None:
+            sent_s = asyncio.get_running_loop().time()
             try:
                 page = await self._store.read_directory_page(path, _FIRST_PAGE_ENTRIES)
             except (NotFound, NotADirectory):
                 if not await self._view.has_directory_moved(self._node, path):
                     raise
             else:
+                self._view.validator.note_store_revision(page.revision, sent_s)
                 if not await self._view.validator.was_directory_moved_or_removed(self._node, path, page.revision):
                     self._path = path
                     return page
         raise FuseError(errno.ENOENT)
 
-    def _unsaved_entries(self, exclude: Collection[str] = ()) -> list[Entry]:
-        """Return entries for new files that are not in the store yet, except for the names in ``exclude``."""
+    def _unsaved_dirents(self) -> list[Dirent]:
+        """Return entries for new files that are not in the store yet."""
         return [
-            node.entry.model_copy(update={"name": name}) for name, node in self._node.children.items()
-            if node.is_new and name not in exclude
-        ]  # fmt: skip
+            _to_dirent(node.entry.model_copy(update={"name": name}), node.st_ino)
+            for name, node in self._node.children.items()
+            if node.is_new
+        ]
 
 
-def _pack_dirent(dirent: _Dirent, next_offset: int) -> bytes:
+def _to_dirent(entry: Entry, default_st_ino: int) -> Dirent:
+    kind = file_type_of(entry, parse_mode(entry.metadata.get(MODE, "")))
+    return Dirent(entry.name.encode(), kind, entry.inode or default_st_ino, entry)
+
+
+def _pack_dirent(dirent: Dirent, next_offset: int) -> bytes:
     return replies.encode_dirent(dirent.st_ino, dirent.name, next_offset, dirent.kind)

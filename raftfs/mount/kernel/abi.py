@@ -45,6 +45,7 @@ LOCK_OUT: Final = Struct("<QQII")
 INTERRUPT: Final = Struct("<Q")
 DIRECTORY_ENTRY: Final = Struct("<QQII")  # inode number, next offset, name length, type
 INVALIDATE_NODE: Final = Struct("<Qqq")
+INVALIDATE_ENTRY: Final = Struct("<QII")  # directory, name length, flags
 
 
 class Opcode(IntEnum):
@@ -135,6 +136,14 @@ KEEP_CACHE: Final = 1 << 1
 
 INVALIDATE_NODE_CODE: Final = 2
 """The code of the notification that invalidates the kernel's cache for an inode."""
+
+INVALIDATE_ENTRY_CODE: Final = 3
+EXPIRE_ONLY: Final = 1
+EXPIRE_ONLY_MINOR: Final = 38
+"""The notification that invalidates a name, and its flag that spares mounts and working directories (Linux 6.2)."""
+
+CLONE_DEVICE: Final = 0x8004E500
+"""The ioctl that attaches a new descriptor of /dev/fuse to the connection of another."""
 
 
 class FuseRequest(NamedTuple):

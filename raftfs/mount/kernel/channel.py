@@ -57,12 +57,15 @@ class FuseChannel:
         self._buffer_view = memoryview(self._buffer)
         # Requests whose handler is waiting, by ``unique``. ``pid`` is 0 once a killed caller has received its reply.
         self._running: dict[int, tuple[FuseRequest, asyncio.Task[None]]] = {}
+        self._is_closed = False
         self._loop = asyncio.get_running_loop()
         self._kill_check_task = self._loop.create_task(self._unblock_killed_callers(), name="mount-signals")
         # Writing a notification can block until the kernel has replies to some requests, so it needs a thread.
         self._notify_executor = ThreadPoolExecutor(1, "mount-notices")
         # Resolves when the directory is unmounted, or fails with an OSError if the connection breaks.
         self.ended: asyncio.Future[None] = self._loop.create_future()
+        # Set once the kernel has reported that it supports ``abi.EXPIRE_ONLY``.
+        self.can_expire_names = asyncio.Event()
         self._loop.add_reader(descriptor, self._read_requests)
 
     def __repr__(self) -> str:
@@ -154,6 +157,8 @@ class FuseChannel:
             log.error("this kernel supports FUSE %d.%d, but %s is required (Linux 5.4)", major, minor, required)
             self._send_errno(request, errno.EPROTO)
             return
+        if minor >= abi.EXPIRE_ONLY_MINOR:
+            self.can_expire_names.set()
         reply = abi.INIT_OUT.pack(
             abi.PROTOCOL_MAJOR, min(minor, 36), readahead, flags & _SUPPORTED_FEATURES, 64, 48, WRITE_BYTES_MAX, 1,
             WRITE_BYTES_MAX // _PAGE_BYTES, 0, 0,
@@ -188,8 +193,9 @@ class FuseChannel:
         return self._notify_executor.submit(self._send_invalidation, abi.INVALIDATE_NODE.pack(node_id, -1, 0))
 
     def invalidate_attributes_now(self, node_id: int) -> None:
-        """Invalidate attributes synchronously, before the reply to an OPEN. The kernel does not block on this."""
-        self._send_invalidation(abi.INVALIDATE_NODE.pack(node_id, -1, 0))
+        """Invalidate attributes synchronously, before any later reply. The kernel does not block on this."""
+        if not self._is_closed:  # the descriptor may belong to another file by now
+            self._send_invalidation(abi.INVALIDATE_NODE.pack(node_id, -1, 0))
 
     def requests_in_flight(self) -> list[FuseRequest]:
         return [request for request, _ in self._running.values()]
@@ -205,6 +211,7 @@ class FuseChannel:
 
     async def close(self) -> None:
         """Cancel all handlers and fail their requests."""
+        self._is_closed = True
         self._loop.remove_reader(self._descriptor)
         tasks = [self._kill_check_task, *(task for _, task in self._running.values())]
         for task in tasks:

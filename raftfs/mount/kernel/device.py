@@ -142,7 +142,7 @@ def _is_dead_mount(real_path: str) -> bool:
     try:
         os.statvfs(real_path)  # the kernel never serves this from its cache
     except OSError as error:
-        return error.errno == errno.ENOTCONN
+        return error.errno in (errno.ENOTCONN, errno.ECONNABORTED)  # the latter while its children exit
     return False
 
 

@@ -7,8 +7,8 @@ import json
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -34,12 +34,14 @@ asyncio.run(main())
 
 
 class WatchProxy:
-    """A TCP proxy in front of a server that can disconnect or reject watches."""
+    """A TCP proxy in front of a server that can disconnect or reject watches, and hold back traffic."""
 
     def __init__(self, server: str) -> None:
         self._port = int(server.rpartition(":")[2])
         self._watching: set[asyncio.StreamWriter] = set()
         self.rejection: tuple[int, str] | None = None
+        self.sent = bytearray()  # all requests
+        self._holds: Callable[[bytes, bool], bool] | None = None  # whether data waits, given whether it is of a watch
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
 
@@ -71,10 +73,32 @@ class WatchProxy:
         self.rejection = rejection
         self._loop.call_soon_threadsafe(lambda: [writer.close() for writer in self._watching])
 
+    def holding_watches(self) -> AbstractContextManager[None]:
+        return self._holding(lambda data, is_watch: is_watch)
+
+    def holding_requests(self, containing: bytes) -> AbstractContextManager[None]:
+        return self._holding(lambda data, is_watch: not is_watch and containing in data)
+
+    def holding_everything(self) -> AbstractContextManager[None]:
+        return self._holding(lambda data, is_watch: True)
+
+    @contextmanager
+    def _holding(self, holds: Callable[[bytes, bool], bool]) -> Iterator[None]:
+        self._holds = holds
+        try:
+            yield
+        finally:
+            self._holds = None
+
+    async def _wait_while_held(self, data: bytes, client: asyncio.StreamWriter) -> None:
+        while (holds := self._holds) is not None and holds(data, client in self._watching):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         there_reader, there_writer = await asyncio.open_connection("127.0.0.1", self._port)
         with suppress(OSError, asyncio.CancelledError):
-            await asyncio.gather(self._forward_requests(reader, there_writer, writer), _copy(there_reader, writer))
+            requests = self._forward_requests(reader, there_writer, writer)
+            await asyncio.gather(requests, self._forward_responses(there_reader, writer))
         self._watching.discard(writer)
         for one in (writer, there_writer):
             one.close()
@@ -93,14 +117,16 @@ class WatchProxy:
                     client.write(f"{head}\r\n\r\n".encode() + body)
                     continue
                 self._watching.add(client)
+            self.sent += data
+            await self._wait_while_held(data, client)
             server.write(data)
         server.close()
 
-
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while data := await reader.read(1 << 16):
-        writer.write(data)
-    writer.close()
+    async def _forward_responses(self, reader: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        while data := await reader.read(1 << 16):
+            await self._wait_while_held(data, client)
+            client.write(data)
+        client.close()
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The kernel's short-lived cache of names and attributes must not affect programs that open files. Each test fills the
+"""The kernel's cache of names and attributes must not affect programs that open files. Each test fills the
 cache just before a remote change, with a long cache time so that the race always occurs."""
 
 from __future__ import annotations

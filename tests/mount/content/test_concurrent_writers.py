@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.conftest import SharedDirectory
+from tests.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry
 from tests.mount.model_checking.single_mount import fallocate
 
 pytestmark = pytest.mark.cluster
@@ -253,6 +253,7 @@ def test_attributes_of_a_remotely_deleted_open_file_can_be_changed(place: Shared
         os.utime(file.fileno(), (1, 1))
         found = os.fstat(file.fileno())
         assert (found.st_mode & 0o777, found.st_size, found.st_mtime) == (0o600, 10, 1)
+    wait_for_kernel_cache_expiry()
     assert not (place.here / "file").exists()
 
 

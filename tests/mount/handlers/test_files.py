@@ -109,6 +109,7 @@ def test_open_file_stays_usable_after_it_is_replaced_or_deleted(place: SharedDir
         assert (mine.read(), other.read()) == (b"old", b"old")
     with (place.there / "file").open("r+b") as file:
         (place.there / "file").unlink()
+        wait_for_kernel_cache_expiry()
         assert not (place.here / "file").exists()
         file.write(b"NEW")
         file.seek(0)

@@ -101,6 +101,22 @@ async def test_read_responses_are_identical_on_both_paths(tmp_path: Path, method
         assert both.counter.accepted == before + len(files) + 3
 
 
+async def test_mount_lookup_reports_the_parent_and_the_last_change_of_names(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both, MountClient(both.fast_url, direct=False) as fs:
+        file = await fs.write("/folder/file", b"", parents=True)
+        revision = (await fs.write("/elsewhere", b"")).revision
+        folder = await fs.look_up("/folder")
+        assert folder.observed is not None
+        assert (folder.revision, folder.names_revision) == (revision, file.revision)
+        inode = folder.observed.entry.inode
+        assert (await fs.look_up("/folder/file")).parent_inode == inode
+        assert await fs.look_up("/folder/missing") == (None, revision, inode, None)
+        assert await fs.look_up("/folder/file/below") == (None, revision, None, None)
+        async with MountClient(both.slow_url, direct=False) as slow:  # responds like an older server
+            assert await slow.look_up("/folder/missing") == (None, None, None, None)
+            assert (await slow.look_up("/folder"))[1:] == (revision, None, None)
+
+
 async def test_bounded_reads_at_a_revision_are_identical_on_both_paths(tmp_path: Path) -> None:
     async with server_pair(tmp_path) as both:
         for content in (b"a" * 300_000, b"b"):
