@@ -36,7 +36,8 @@ from raftfs import limits
 limits.MOUNT_KERNEL_CACHE_S = 3600.0
 limits.MOUNT_NODES_MAX = 100
 from raftfs.mount import Mount
-from raftfs.mount.cache import validation
+from raftfs.mount.cache import kernel_names, validation
+kernel_names._BYPASS_S = 0.2  # all tests use the same names
 validation._FRESH_S_MIN = validation._FRESH_S_MAX = 0.0
 
 async def main():
