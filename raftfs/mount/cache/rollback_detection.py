@@ -35,7 +35,8 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 VERIFY_INTERVAL_S: Final = 1.0  # a rollback that completes within this time can go undetected
-_FILE_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions")  # others may name revisions that a standby hides
+# The responses of other routes may name revisions that a standby hides.
+_FILE_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 _is_verifying: Final = ContextVar("is_verifying", default=False)
 
 

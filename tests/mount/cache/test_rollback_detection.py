@@ -81,6 +81,15 @@ async def test_the_loss_of_a_revision_that_the_watch_has_not_reported_is_detecte
         assert fs.read("/file") == b"new history!"
 
 
+async def test_the_revision_of_a_composition_counts_as_observed(tmp_path):
+    async with (
+        InProcessCluster(tmp_path, nodes=1) as cluster,
+        RollbackGuardedClient(endpoints=cluster.urls[0]) as store,
+    ):
+        entry = await store.compose("/file", [b"saved"])
+        assert store._newest_revision == entry.revision
+
+
 async def test_skipped_revisions_do_not_hide_the_loss_of_an_unverified_one(tmp_path):
     async with (
         InProcessCluster(tmp_path, nodes=1) as cluster,
