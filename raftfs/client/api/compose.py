@@ -81,6 +81,30 @@ def _find_new_bodies(parts: list[Part]) -> dict[int, SeekableBody]:
     return bodies
 
 
+async def _inline_or_upload_parts(parts: list[Part], target: str, stager: ContentStager) -> list[FilePart]:
+    """Convert the parts of the file ``target`` to their JSON models. New data is uploaded unless all of it is small."""
+    new_bodies = _find_new_bodies(parts)
+    inline_max = limits.PATCH_BYTES_MAX if len(parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
+    inline = sum(body.size for body in new_bodies.values()) <= inline_max
+    file_parts = {number: to_file_part(part) for number, part in enumerate(parts) if number not in new_bodies}
+
+    async def add_part(number: int) -> None:
+        body = new_bodies[number]
+        if inline or not body.size:
+            file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
+        else:
+            file_parts[number] = FilePart(upload=await stager.send(target, body))
+        body.on_progress(body.size)  # the stager reports no progress for batched contents
+
+    if inline:  # nothing is uploaded, so tasks would only add latency
+        for number in new_bodies:
+            await add_part(number)
+    else:
+        await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        await stager.flush_last_batch()
+    return [file_parts[number] for number in range(len(parts))]
+
+
 class ComposeMixin(BaseClientMixin):
     async def compose(
         self,
@@ -112,29 +136,9 @@ class ComposeMixin(BaseClientMixin):
         """
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
-        all_parts, target = list(parts), paths.normalize(path)
-        new_bodies = _find_new_bodies(all_parts)
-        inline_max = limits.PATCH_BYTES_MAX if len(all_parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
-        inline = sum(body.size for body in new_bodies.values()) <= inline_max
-        file_parts = [
-            FilePart(text="") if number in new_bodies else to_file_part(part) for number, part in enumerate(all_parts)
-        ]
+        target = paths.normalize(path)
         async with ContentStager(self._transport) as stager:
-
-            async def add_part(number: int) -> None:
-                body = new_bodies[number]
-                if inline or not body.size:
-                    file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
-                else:
-                    file_parts[number] = FilePart(upload=await stager.send(target, body))
-                body.on_progress(body.size)  # the stager reports no progress for batched contents
-
-            if inline:  # nothing is uploaded, so tasks would only add latency
-                for number in new_bodies:
-                    await add_part(number)
-            else:
-                await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-            await stager.flush_last_batch()
+            file_parts = await _inline_or_upload_parts(list(parts), target, stager)
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
                 metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
