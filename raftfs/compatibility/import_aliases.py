@@ -57,6 +57,7 @@ ALIASES: Final = {
     "tls": "net.tls",
     "tokens": "net.tokens",
     "transactions": "models.transactions",
+    "webdav.callers": "client.caller_authenticator",
 }
 """Maps former module names to current ones, relative to ``raftfs``. A package's alias also covers its modules."""
 

@@ -4,37 +4,60 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import ClassVar, Self
+from typing import ClassVar, Final, Self
 
 from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
+from raftfs.http.error_disclosure import Disclosure, redact_error
 from raftfs.http.fast_path import FastPathHandler
 from raftfs.http.request import Request
-from raftfs.http.response import EndlessResponse, Response
+from raftfs.http.response import EndlessResponse, Response, problem_response
 from raftfs.http.server import HttpServer
 from raftfs.net.tls import Credentials, watch_certificate_files
 
+_METRICS_TARGETS: Final = ("/?metrics", "/?metrics=")  # a query, because any path could name a bucket or a file
+
 
 class _GatewayDispatcher(RequestDispatcher):
-    """A dispatcher that leaves routing and error responses to the gateway. ``route`` is the label in the metrics."""
+    """A dispatcher that serves the metrics, and leaves all other routing and error responses to the gateway. ``route``
+    is the label in the metrics."""
 
-    def __init__(self, gateway: HttpApp, route: str) -> None:
+    def __init__(self, gateway: HttpApp, route: str, verify_scraper: Callable[[str], Awaitable[None]]) -> None:
         super().__init__(gateway)
         self._route = route
+        self._verify_scraper = verify_scraper
 
     async def _respond(
         self, request: Request, writer: ResponseWriter, rejection: RaftfsError | None
     ) -> tuple[Response, bytes | None]:
+        if _is_scrape(request):
+            request.route = "metrics"
+            return await self._scrape(request), None
         request.route = self._route
         response = await (self._app.respond(request) if request.resume is None else request.resume())
         if isinstance(response, EndlessResponse) and (task := asyncio.current_task()) is not None:
             self._endless_tasks.add(task)
         return response, None
 
+    async def _scrape(self, request: Request) -> Response:
+        try:
+            await self._verify_scraper(request.headers.get("Authorization", ""))
+        except RaftfsError as error:
+            return problem_response(redact_error(error, Disclosure.REQUEST_ERRORS), write=False)
+        return self._app.metrics.scrape_response(request.headers.get("Accept", ""))
+
     def try_route_for_fast_path(self, request: Request) -> bool:
         request.route = self._route
         return True
+
+
+def _is_scrape(request: Request) -> bool:
+    """With a signature and a bucket's host name, the same target is an S3 operation."""
+    if request.target not in _METRICS_TARGETS or request.method != "GET":
+        return False
+    return not request.headers.get("Authorization", "").startswith("AWS")
 
 
 class GatewayServer(ABC):
@@ -61,13 +84,18 @@ class GatewayServer(ABC):
     def create_app(self, stack: AsyncExitStack) -> HttpApp:
         """Create the gateway's application, and register its cleanup on ``stack``."""
 
+    @abstractmethod
+    async def verify_scraper(self, authorization: str) -> None:
+        """Raise a RaftfsError unless the nodes accept the Authorization header of a request for the metrics."""
+
     async def __aenter__(self) -> Self:
         """Start serving. Raises OSError if the address cannot be bound."""
         async with AsyncExitStack() as stack:
             gateway = self.create_app(stack)
             if self._tls is not None:
+                gateway.metrics.certificates = [self._tls]
                 await stack.enter_async_context(watch_certificate_files([self._tls]))
-            dispatcher = _GatewayDispatcher(gateway, self.route)
+            dispatcher = _GatewayDispatcher(gateway, self.route, self.verify_scraper)
             server = HttpServer(gateway, self._listen, tls=self._tls, dispatcher=dispatcher, fast_path=self.fast_path)
             self.url = (await stack.enter_async_context(server)).url
             self._stack = stack.pop_all()

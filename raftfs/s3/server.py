@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 from types import MappingProxyType
 from typing import NamedTuple
 
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.http.gateway_server import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.local_reads import ReplicaReader
@@ -45,6 +46,7 @@ class S3Server(GatewayServer):
     def __init__(self, config: S3Config, keys: AccessKeyCache) -> None:
         super().__init__(config.listen, config.tls)
         self._config, self._keys = config, keys
+        self._scrapers: CallerAuthenticator | None = None
 
     def create_app(self, stack: AsyncExitStack) -> S3Gateway:
         stack.push_async_callback(self._keys.close)
@@ -67,6 +69,12 @@ class S3Server(GatewayServer):
         stack.push_async_callback(gateway.close)
         self.fast_path = gateway.fast_path
         return gateway
+
+    async def verify_scraper(self, authorization: str) -> None:
+        if self._scrapers is None:
+            self._scrapers = CallerAuthenticator(self._keys.gateway_store.options)
+            self._stack.push_async_callback(self._scrapers.close)
+        await self._scrapers.verify(authorization)
 
 
 async def _cancel_tasks(tasks: list[asyncio.Task[None]]) -> None:

@@ -8,13 +8,13 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import http
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.http.encoding import quote_path
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, RequestBody, Response
 from raftfs.http.host_names import AllowedHosts
 from raftfs.webdav import locking, reading, writing, xml
 from raftfs.webdav.call import DavRequest
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.errors import DavError, from_store_error
 from raftfs.webdav.locks import DavLockManager
 from raftfs.webdav.space import SpaceMeter

@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from typing import NamedTuple
 
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.http.gateway_server import GatewayServer
 from raftfs.http.host_names import AllowedHosts
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.gateway import WebdavGateway
 
 
@@ -37,3 +37,6 @@ class WebdavServer(GatewayServer):
         given = [config.listen, *config.host_names, *self._auth.endpoints]
         hosts = None if config.tls is not None else AllowedHosts(given, "the --host-name option of `raftfs webdav run`")
         return WebdavGateway(self._auth, config.deadline_s, hosts)
+
+    async def verify_scraper(self, authorization: str) -> None:
+        await self._auth.verify(authorization)

@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.net.tokens import make_token
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.webdav.conftest import DavClient, DavCluster
 

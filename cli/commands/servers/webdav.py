@@ -33,8 +33,8 @@ def run(
     locks of all clients.
     """
     with speed_up_server_imports():
+        from raftfs.client.caller_authenticator import CallerAuthenticator
         from raftfs.client.gateway_client import GatewayClient
-        from raftfs.webdav.callers import CallerAuthenticator
         from raftfs.webdav.server import WebdavConfig, WebdavServer
         from raftfs_cli.process.serving import set_up_logging
         from raftfs_cli.process.workers import ProcessOptions

@@ -17,7 +17,7 @@ import pytest
 
 from raftfs import Client, limits
 from raftfs.client.blocking.loop_thread import EventLoopThread
-from raftfs.webdav.callers import CallerAuthenticator
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from tests.s3.conftest import Endpoint

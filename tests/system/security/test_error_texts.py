@@ -15,6 +15,7 @@ import aiohttp
 import pytest
 
 from raftfs import errors, limits
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
@@ -27,7 +28,6 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.system.security.canary_cluster import CANARIES, TUS, CanaryCluster, plant_canaries
 from tests.system.security.test_shares import new_link

@@ -11,12 +11,12 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import Node, NodeConfig
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.config import AuthConfig, FrontendConfig, MemberConfig, RaftTimes
 from raftfs.http.host_names import AllowedHosts
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.three_services import until

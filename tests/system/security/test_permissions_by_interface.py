@@ -25,6 +25,7 @@ from botocore.exceptions import ClientError
 
 from raftfs import Client, Node, NodeConfig, limits, paths
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
@@ -35,7 +36,6 @@ from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import DENIED

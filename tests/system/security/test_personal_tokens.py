@@ -11,11 +11,11 @@ import aiohttp
 import pytest
 
 from raftfs import errors, limits
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import promote
 from raftfs.net.tokens import digest_of
-from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.follow.standby_checker import catch_up
 from tests.system.security.test_sign_in import Site, assert_revoked, issuer, site

@@ -1,4 +1,4 @@
-"""Authenticates WebDAV clients. A client's password is a token, which the gateway forwards to the nodes."""
+"""Authenticates WebDAV clients and scrapers of metrics, whose token a gateway forwards to the nodes."""
 
 from __future__ import annotations
 
@@ -63,6 +63,11 @@ class CallerAuthenticator:
         if self._has_client_cert and await self.has_access_control():
             raise Unauthorized("authentication required: use an access token as the password")
         return ""
+
+    async def verify(self, authorization: str) -> None:
+        """Have the nodes check a caller who makes no other request. Raises Unauthorized, and Unavailable."""
+        await self.authenticate(authorization)
+        await self.store.whoami()
 
     async def has_access_control(self) -> bool:
         """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject the current caller."""
