@@ -205,7 +205,7 @@ class ExampleRunner:
         self._port = free_block()
         home = folder / "home"
         home.mkdir()
-        inherited = ("LANG", "LC_ALL", "TMPDIR")
+        inherited = ("LANG", "LC_ALL", "TMPDIR", "RAFTFS_WORKERS")
         self._environment = {name: os.environ[name] for name in inherited if name in os.environ} | {
             "HOME": str(home),
             "XDG_STATE_HOME": str(home / "state"),
