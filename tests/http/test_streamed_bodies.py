@@ -66,6 +66,26 @@ async def test_pipelined_requests_follow_a_body_whether_or_not_it_was_read(conne
         assert response.body == (b"unread" if name == "unread" else body)
 
 
+async def test_chunked_body_may_end_while_the_server_is_stopping() -> None:
+    app = _EchoApp()
+    server = await HttpServer(app, "127.0.0.1:0", grace_s=60).__aenter__()
+    reader, writer = await asyncio.open_connection(urlsplit(server.url).hostname, urlsplit(server.url).port)
+    writer.write(request("PUT", "/v1/files/a", None, Transfer_Encoding="chunked", Expect="100-continue"))
+    await reader.readuntil(b"100 Continue\r\n\r\n")
+    idle_reader, idle_writer = await asyncio.open_connection(*writer.get_extra_info("peername"))
+    idle_writer.write(request("GET", "/v1/files/unread"))
+    await read_response(idle_reader)
+    stopping = asyncio.create_task(server.__aexit__())
+    assert await idle_reader.read() == b""
+    writer.write(b"4\r\nlate\r\n0\r\n\r\n")
+    response = await read_response(reader)
+    await stopping
+    writer.close()
+    idle_writer.close()
+    assert response is not None
+    assert response.body == b"late"
+
+
 async def test_body_follows_a_single_100_continue(connection: Connection) -> None:
     reader, writer = connection
     for body, delay_s in (b"small", 0.0), (b"slow", 2 * PLAIN_WAIT_S_MAX), (BODY, 0.0):

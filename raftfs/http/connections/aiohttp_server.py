@@ -39,6 +39,7 @@ _HTTP_VERSIONS = (HttpVersion10, HttpVersion11)
 _ACCEPTED_TRANSFER_CODINGS = ("", "identity", "chunked", "aws-chunked")
 """aiohttp decodes only ``chunked``, and the S3 gateway ``aws-chunked``. Any other body would be stored undecoded."""
 
+_SHUTDOWN_POLL_S = 0.01
 _QUEUE_ATTRIBUTE = "_messages"
 """The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
 or the parser's error. Without it, an interrupted body is detected only by a timeout."""
@@ -218,6 +219,19 @@ class AiohttpHandler(web.RequestHandler):
         if self.transport is not None:
             self.transport.abort()
         self.force_close()
+
+    async def shutdown(self, timeout: float | None = 15.0) -> None:
+        """Give the current request ``timeout`` seconds to finish. aiohttp discards all input once it is closing, so
+        first wait for the rest of the body."""
+        assert timeout is not None
+        deadline_s = time.monotonic() + timeout
+        while self._is_receiving_body() and time.monotonic() < deadline_s:
+            await asyncio.sleep(_SHUTDOWN_POLL_S)
+        self.close()
+        await super().shutdown(max(deadline_s - time.monotonic(), _SHUTDOWN_POLL_S))
+
+    def _is_receiving_body(self) -> bool:
+        return any(not body.is_eof() and body.exception() is None for body in self._pending_bodies())
 
     def connection_lost(self, exc: BaseException | None) -> None:
         owner, self._owner = self._owner, None
