@@ -32,6 +32,12 @@ def test_requests_without_a_valid_password_are_rejected(cluster: DavCluster, fol
     assert bearer("PROPFIND", folder, Depth="0").status == 207
 
 
+def test_metrics_need_a_valid_token(cluster: DavCluster, drive: DavClient) -> None:
+    assert b"raftfs_http_requests_in_flight" in drive("GET", "/?metrics").body
+    for password in (None, make_token()):
+        assert DavClient(cluster.urls[0], password)("GET", "/?metrics").status == 401
+
+
 def test_token_permissions_limit_what_a_client_can_read_and_write(cluster: DavCluster, folder: str) -> None:
     fs, name = cluster.fs, folder[1:]
     fs.write(f"{folder}/in/a", b"1", parents=True)
@@ -96,7 +102,13 @@ def test_unreachable_cluster_yields_503_but_the_server_stays_live(thread: EventL
     thread.run(server.__aenter__())
     try:
         drive = DavClient(server.url)
-        for method, path in (("PROPFIND", "/"), ("PUT", "/f"), ("GET", "/f"), ("GET", "/?readyz")):
+        for method, path in (
+            ("PROPFIND", "/"),
+            ("PUT", "/f"),
+            ("GET", "/f"),
+            ("GET", "/?readyz"),
+            ("GET", "/?metrics"),
+        ):
             response = drive(method, path)
             assert (response.status, response.headers["Retry-After"]) == (503, "1"), response
         assert drive("GET", "/?livez").status == 200
