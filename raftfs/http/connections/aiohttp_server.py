@@ -225,7 +225,7 @@ class AiohttpHandler(web.RequestHandler):
         first wait for the rest of the body."""
         assert timeout is not None
         deadline_s = time.monotonic() + timeout
-        while self._is_receiving_body() and time.monotonic() < deadline_s:
+        while self._is_receiving_body() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - a body has no such event
             await asyncio.sleep(_SHUTDOWN_POLL_S)
         self.close()
         await super().shutdown(max(deadline_s - time.monotonic(), _SHUTDOWN_POLL_S))

@@ -24,6 +24,7 @@ from tests.cli.process.test_systemd import WAIT_S_MAX, FakeSystemd
 from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import address_of, send
 from tests.support.ports import free_address
+from tests.support.raw_http import request
 from tests.system.tls.invalid_certificates import valid_certificate
 
 pytestmark = pytest.mark.cluster
@@ -159,13 +160,14 @@ def test_request_finishes_although_every_process_is_told_to_stop(cluster: LocalC
         assert urls[0] == urls[1]
         address = address_of(urls[0])
         with socket.create_connection(address) as client:
-            head = "PUT /v1/files/late HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\nExpect: 100-continue\r\n"
-            client.sendall(f"{head}Authorization: {bearer(cluster)['Authorization']}\r\n\r\n".encode())
+            body = bytes(2_000_000)  # a request with a small body starts only when that has arrived
+            headers = {"Content_Length": str(len(body)), "Expect": "100-continue", **bearer(cluster)}
+            client.sendall(request("PUT", "/v1/files/late", None, **headers))
             assert client.recv(1000).startswith(b"HTTP/1.1 100")
             os.killpg(server.child.pid, signal.SIGTERM)  # as systemd does
             server.wait_for("STOPPING=1")
             wait_until("both workers to stop", lambda: server.log.count("SIGTERM: stopping") == 3)
-            client.sendall(b"data")
+            client.sendall(body)
             assert client.recv(1000).startswith(b"HTTP/1.1 201")
         assert server.child.wait(WAIT_S_MAX) == 0
         assert "restarting" not in server.log
