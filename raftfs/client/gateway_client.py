@@ -301,6 +301,10 @@ class GatewayClient(AsyncClient):
         headers = encoding.content_headers(content_type, metadata)
         return self._transport.start_write(encoding.file_url_path(path), headers, data, on_response, acl)
 
+    def can_start_write(self, size: int) -> bool:
+        """Return False if ``start_write`` would certainly decline ``size`` bytes now."""
+        return self._transport.can_start_write(size)
+
     async def await_pending_write(self, pending: PendingWrite) -> Entry:
         return await self._fetch_json(pending.as_request(), Entry)
 

@@ -267,7 +267,7 @@ class MultiplexedConnection:
         """Send a request and return its number, or None if it does not fit into a frame. ``on_response`` is called
         once, later, unless ``response_future`` replaces it. The other arguments are as in ``FramedRequest``."""
         is_long = len(body) > limits.FRAMED_REQUEST_BYTES_MAX
-        if is_long and not self._can_send_long_body(len(body)):
+        if is_long and not self.can_send_body(len(body)):
             return None
         self._last_number = number = self._last_number + 1
         # A frame delays all later ones and shows no progress until it is complete, so a slow link gets small frames.
@@ -286,8 +286,10 @@ class MultiplexedConnection:
         self.connection.send(request)
         return number
 
-    def _can_send_long_body(self, size: int) -> bool:
-        """Return True if the long bodies in flight would total no more than the link has recently delivered."""
+    def can_send_body(self, size: int) -> bool:
+        """Return True unless the long bodies in flight would total more than the link has recently delivered."""
+        if size <= limits.FRAMED_REQUEST_BYTES_MAX:
+            return True
         if not self._supports_long_bodies or size > limits.FRAMED_BODY_BYTES_MAX:
             return False
         window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))

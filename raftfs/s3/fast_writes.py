@@ -1,4 +1,4 @@
-"""The S3 gateway's fast path for PutObject of a small object and for DeleteObject: one frame to the leader each.
+"""The S3 gateway's fast path for PutObject of up to 1 MiB and for DeleteObject: one frame to the leader each.
 
 See ``raftfs.http.fast_path``. Requests are checked by the slow path's own functions, and declined if a check fails.
 Once a write has been sent, the slow path adopts it as its first attempt, so retries and unknown outcomes are the same.
@@ -63,7 +63,7 @@ class S3FastWrites:
         raw = call.request
         if (
             not self._keys.nodes_check_tokens
-            or raw.body.read_bytes > limits.PLAIN_BODY_BYTES_MAX
+            or raw.body.read_bytes > limits.FRAMED_BODY_BYTES_MAX
             or len(self._slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
         ):
             return None
@@ -97,6 +97,8 @@ class S3FastWrites:
 
     def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
         request = s3_call.request
+        if not s3_call.store.can_start_write(request.body.read_bytes):  # the slow path would hash the body again
+            return None
         content = objects.open_object_body(s3_call)
         new = _result_without_waiting(
             writing.read_object(content, attributes.requested_type(request), attributes.requested_metadata(request))

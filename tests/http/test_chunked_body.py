@@ -19,7 +19,7 @@ def test_body_is_incomplete_until_its_last_byte() -> None:
 @pytest.mark.parametrize(
     "body",
     [b"1\nx\r\n", b"1\r\nxy\r\n", b"+1\r\n", b"1 \r\n", b"1;a\r\n", b"\r\n", b"0\r\nA: b\r\n\r\n", b"fffff\r\n",
-     b"000001\r\n", b"1\r\nx\r\n" * 100],
+     b"000001\r\n", b"1\r\nx\r\n" * 200],
     ids=lambda body: repr(body[:12]),
 )  # fmt: skip
 def test_unusual_body_is_declined(body: bytes) -> None:
@@ -32,10 +32,10 @@ def test_unusual_body_is_declined(body: bytes) -> None:
     [
         (b"", b"", True), (b"Host", b"Expect: 100-continue\r\nHost", True), (b"PUT", b"GET", False),
         (b"Host", b"Content-Length: 3\r\nHost", False), (b"Host", b"Connection: close\r\nHost", False),
-        (b"chunked", b"gzip, chunked", False), (b"15", b"1500000", False), (b"X-Amz", b"Other", False),
+        (b"chunked", b"gzip, chunked", False), (b"15", b"-15", False), (b"X-Amz", b"Other", False),
     ],
 )  # fmt: skip
-def test_only_an_unambiguous_small_put_is_eligible(old: bytes, new: bytes, expected: bool) -> None:
+def test_only_an_unambiguous_put_is_eligible(old: bytes, new: bytes, expected: bool) -> None:
     head = parse_request_head(HEAD.replace(old, new))
     assert head is not None
-    assert chunked_body.announces_small_body(head) == expected
+    assert chunked_body.announced_size(head) == (15 if expected else None)

@@ -72,7 +72,7 @@ def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tupl
         ("plain", {}), ("with%20space%C3%A4", {}), ("named?x-id=PutObject", {}), ("trailer", trailer),
         ("sum", {"x_amz_checksum_crc32": CRC32, "x_amz_sdk_checksum_algorithm": "CRC32"}),
         ("md5", {"Content_MD5": MD5, "x_amz_content_sha256": "UNSIGNED-PAYLOAD", "x_amz_meta_mtime": "1.5"}),
-        ("private", {"x_amz_acl": "private"}),
+        ("private", {"x_amz_acl": "private"}), ("medium", {"body": DATA * 25_000}),
         ("described", {"Content_Type": "text/html", "Cache_Control": "no-cache", "x_amz_tagging": "a=b"}),
     ]  # fmt: skip
     fs = ways.endpoint.fs
@@ -169,6 +169,8 @@ def test_other_writes_get_the_same_response_on_both_paths(ways: GatewayPair, key
         {"Content_Type": "a" * 2000}, {"x_amz_checksum_type": "COMPOSITE"},
     ):  # fmt: skip
         requests.append(write(key, at, b"other", **headers))
+    for headers in ({"Content_MD5": MD5}, {"x_amz_content_sha256": "0" * 64}, {"If_None_Match": "*"}):
+        requests.append(write(key, at, b"other" * 40_000, **headers))
     requests += [write((key[0], "wrong"), at, body) for body in (b"other", None)]
     requests += [write(key, at, None, If_Match='"no"'), write(key, at, None, x_amz_if_match_size="1")]
     for request in requests:

@@ -88,6 +88,10 @@ class MultiplexedTransport(Transport):
         write = PendingWrite(connection, target, headers, data, self._cached_write_headers, on_response, acl)
         return write if write.is_sent else None
 
+    def can_start_write(self, size: int) -> bool:
+        connection = self._leader_connection()
+        return connection is not None and connection.can_send_body(size)
+
     def _leader_connection(self) -> MultiplexedConnection | None:
         leader = self._router.cached_leader_url
         if leader is None or (self._session_token is not None and in_the_clear(leader)):

@@ -20,6 +20,7 @@ from multidict import istr
 from raftfs.errors import Unavailable
 from raftfs.http import chunked_body
 from raftfs.http.body import RequestBody
+from raftfs.http.body_collector import BodyCollector
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.incoming_body import IncomingBody
@@ -68,6 +69,7 @@ class HttpConnection(asyncio.Protocol):
         self.peer = ConnectionPeer()
         self._buffer = b""  # received bytes that belong to no request yet
         self._head: RequestHead | None = None  # head of a request whose body is incomplete
+        self._collector: BodyCollector | None = None  # the bytes after ``_buffer``, if that body is a medium one
         self._incoming: IncomingBody | None = None  # the streamed body of the current request
         self._wait_timer: asyncio.TimerHandle | None = None  # ends the wait for the rest of a small request
         self._task: asyncio.Task[None] | None = None  # handles the current request on the slow path
@@ -171,7 +173,13 @@ class HttpConnection(asyncio.Protocol):
             data = self._incoming.feed(data)
         if self._should_close or not data:
             return
-        self._buffer = self._buffer + data if self._buffer else data
+        if self._collector is None:
+            self._buffer = self._buffer + data if self._buffer else data
+        else:
+            self._collector.add(data)
+            if self._collector.missing_bytes > 0:
+                return
+            self._buffer = self._collector.join_to(self._buffer)
         if not self._is_handling_request:
             self._start_next_request()
         elif len(self._buffer) > PLAIN_HEAD_BYTES_MAX + PLAIN_BODY_BYTES_MAX and self._transport is not None:
@@ -217,8 +225,8 @@ class HttpConnection(asyncio.Protocol):
             and head.headers.get("Upgrade") in multiplexing_protocol.PROTOCOLS
         ):
             self._upgrade_to_multiplexed(head.headers["Upgrade"])
-        elif head.body_end is None and chunked_body.announces_small_body(head):
-            self._receive_chunked_body(head)
+        elif head.body_end is None and (size := chunked_body.announced_size(head)) is not None:
+            self._receive_chunked_body(head, size)
         elif not head.is_simple or head.body_end is None:
             self._pass_to_aiohttp(head.body_end)
         elif len(data) < head.body_end or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
@@ -237,11 +245,15 @@ class HttpConnection(asyncio.Protocol):
         if self._call is None:
             self.run_on_slow_path(request)
 
-    def _receive_chunked_body(self, head: RequestHead) -> None:
-        """Wait briefly for a small chunked body, because the fast path needs a complete request."""
+    def _receive_chunked_body(self, head: RequestHead, size: int) -> None:
+        """Wait briefly for a chunked body of at least ``size`` bytes, because the fast path needs all of it."""
         assert self._transport is not None
+        bytes_max = max(PLAIN_BODY_BYTES_MAX, size + chunked_body.FRAMING_BYTES_MAX)
+        if self._head is None and bytes_max > PLAIN_BODY_BYTES_MAX and not self._try_collect_body(head, size):
+            self._pass_to_aiohttp(None)
+            return
         try:
-            decoded = chunked_body.decode(self._buffer, head.body_start)
+            decoded = chunked_body.decode(self._buffer, head.body_start, bytes_max)
         except ValueError:
             self._pass_to_aiohttp(None)
             return
@@ -254,18 +266,29 @@ class HttpConnection(asyncio.Protocol):
             self._schedule_aiohttp_fallback()
 
     def _receive_body(self, head: RequestHead, size: int) -> None:
-        """Stream a large body. Wait briefly for a small one, because the fast path needs a complete request."""
+        """Stream a large body. Wait briefly for any other, because the fast path needs a complete request."""
         assert self._transport is not None
-        if head.method in READ_METHODS:
-            self._pass_to_aiohttp(head.body_end)
-        elif size > PLAIN_BODY_BYTES_MAX or self._half_closed:
-            self._start_streamed_request(head, size, _EXPECT in head.headers and self._head is None)
-        elif self._head is None:
+        is_new = self._head is None
+        if is_new:
             self._clear_partial_request()
+        end = head.body_start + size
+        if head.method in READ_METHODS:
+            self._pass_to_aiohttp(end)
+        elif self._half_closed or (is_new and size > PLAIN_BODY_BYTES_MAX and not self._try_collect_body(head, size)):
+            self._start_streamed_request(head, size, is_new and _EXPECT in head.headers)
+        elif len(self._buffer) >= end:
+            self._start_complete_request(head, self._buffer[head.body_start : end], end)
+        elif is_new:
             if _EXPECT in head.headers:
                 self._transport.write(CONTINUE_RESPONSE)
             loop, self._head = asyncio.get_running_loop(), head
-            self._wait_timer = loop.call_later(PLAIN_WAIT_S_MAX, self._start_streamed_request, head, size, False)
+            self._wait_timer = loop.call_later(self._wait_s, self._start_streamed_request, head, size, False)
+
+    def _try_collect_body(self, head: RequestHead, size: int) -> bool:
+        budget = self.server.dispatcher.collection_budget
+        if budget.admits(head, size):
+            self._collector = BodyCollector(budget, size, missing_bytes=head.body_start + size - len(self._buffer))
+        return self._collector is not None
 
     def _start_streamed_request(self, head: RequestHead, size: int, expects_continue: bool) -> None:
         """Dispatch a write without waiting for its body."""
@@ -343,10 +366,19 @@ class HttpConnection(asyncio.Protocol):
     def _schedule_aiohttp_fallback(self) -> None:
         """Pass the connection to aiohttp unless the rest of the request arrives shortly."""
         if self._wait_timer is None:
-            self._wait_timer = asyncio.get_running_loop().call_later(PLAIN_WAIT_S_MAX, self._pass_to_aiohttp, None)
+            self._wait_timer = asyncio.get_running_loop().call_later(self._wait_s, self._pass_to_aiohttp, None)
+
+    @property
+    def _wait_s(self) -> float:
+        """How long to wait for the rest of a request."""
+        return PLAIN_WAIT_S_MAX if self._collector is None else self.server.dispatcher.collection_budget.wait_s
 
     def _clear_partial_request(self) -> None:
         self._head = None
+        if self._collector is not None:
+            self._buffer = self._collector.join_to(self._buffer)
+            self._collector.release()
+            self._collector = None
         if self._wait_timer is not None:
             self._wait_timer.cancel()
             self._wait_timer = None
@@ -355,10 +387,10 @@ class HttpConnection(asyncio.Protocol):
         """Hand the connection and its buffered bytes to aiohttp. ``request_bytes`` is the length of the next request,
         including its head, or None if unknown."""
         assert self._transport is not None
-        data, self._buffer = self._buffer, b""
         handler = self._aiohttp_handler = self.server.aiohttp_server.create_handler(self, request_bytes)
         handler.is_body_requested = self._head is not None
         self._clear_partial_request()
+        data, self._buffer = self._buffer, b""
         self._transport.set_protocol(handler)
         handler.connection_made(self._transport)
         handler.data_received(data)
