@@ -24,6 +24,8 @@ APPLY_VARIABLES: Final = {
     "raftfs_apply_file": str(DEPLOY / "inventories/example-store.toml"),
     "raftfs_apply_secrets": {"APP_SECRET": APP_SECRET},
 }
+WORKERS: Final = 2
+WORKER_VARIABLES: Final = {f"raftfs_{server}_workers": WORKERS for server in ("frontend", "s3", "webdav")}
 
 
 class CheckFailed(Exception):

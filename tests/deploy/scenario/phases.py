@@ -14,7 +14,7 @@ from botocore.config import Config
 from raftfs.client.doctor import diagnose
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.deploy.harness.controller import PlaybookResult
-from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES, PROMETHEUS_DIR
+from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES, PROMETHEUS_DIR, WORKER_VARIABLES
 from tests.deploy.scenario import (
     backup_phases,
     membership_phases,
@@ -23,6 +23,7 @@ from tests.deploy.scenario import (
     standby_phase,
     upgrade_phases,
     witness_phase,
+    workers_phase,
 )
 from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_progress
 
@@ -86,11 +87,14 @@ async def dry_run_before_deploy(trial: Scenario) -> None:
 
 
 async def first_deploy(trial: Scenario) -> None:
-    """Deploy the unmodified example inventory on bare machines. The clients run from here on."""
-    await trial.site.play_example(trial.example, **APPLY_VARIABLES)
+    """Deploy the example inventory on bare machines, with workers and an S3 gateway. The clients run from here on."""
+    workers_phase.add_gateway_to_example(trial)
+    trial.site.variables |= WORKER_VARIABLES
+    await trial.site.play_example(trial.example, **APPLY_VARIABLES, **WORKER_VARIABLES)
     async with trial.site.connect() as client:
         if await client.token_s3_secret("my_app") != APP_SECRET or not (await client.lifecycle("/logs")).rules:
             raise CheckFailed("the apply file was not applied")
+    await workers_phase.check_workers_and_local_reads(trial)
     await trial.start_traffic()
     await trial.wait_for_writes()
 
