@@ -75,14 +75,14 @@ def stopped(service: tuple[str, str], host: str) -> str:
     return f"{name} on {host} is {state}. See `journalctl -u {name}` on the host; run site.yml to start it."
 
 
-def frontend_targets(hosts: Iterable[str], hostvars: Mapping[str, Any], port: int) -> list[str]:
-    """Return ``host:port`` of the frontends, in the form that Prometheus takes. ``port``: for frontends without one of
-    their own."""
+def scrape_targets(hosts: Iterable[str], hostvars: Mapping[str, Any], server: str, port: int) -> list[str]:
+    """Return ``host:port`` of the hosts' ``server`` (frontend, s3 or webdav), in the form that Prometheus takes.
+    ``port``: for hosts without one of their own."""
     found = []
     for host in hosts:
         values = hostvars[host]
         address = str(values.get("raftfs_address") or values.get("ansible_host") or host)
-        found.append(join_address(address, int(values.get("raftfs_frontend_port") or port)))
+        found.append(join_address(address, int(values.get(f"raftfs_{server}_port") or port)))
     return found
 
 
@@ -423,7 +423,7 @@ class FilterModule:
         return {
             "raftfs_apply_problems": apply_problems,
             "raftfs_certificate_is_due": certificate_is_due,
-            "raftfs_frontend_targets": frontend_targets,
+            "raftfs_scrape_targets": scrape_targets,
             "raftfs_host_name": host_name,
             "raftfs_ids": ids,
             "raftfs_inventory_problems": inventory_problems,

@@ -51,6 +51,26 @@ groups:
           summary: Frontend {{ $labels.instance }} is down or unreachable
           description: Check the host, the service and the frontend's log.
 
+      # A gateway needs the nodes to check Prometheus's token, so its scrapes also fail without a quorum.
+      - alert: RaftfsGatewayDown
+        expr: up{job="raftfs-gateways"} == 0 and on (cluster) max by (cluster) (raftfs_raft_has_quorum) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Gateway {{ $labels.instance }} is down or cannot reach the nodes
+          description: Check the host, the service and the gateway's log.
+
+      # A server stays up while it replaces a worker, so the rules above do not notice.
+      - alert: RaftfsWorkerRestarted
+        expr: increase(raftfs_worker_restarts_total[15m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Server {{ $labels.instance }} replaced a worker process that exited or froze
+          description: >-
+            The worker's connections were reset. Check the server's log. If memory ran out, add some or run fewer
+            workers.
+
       - alert: RaftfsMemberUnreachable
         expr: raftfs_member_reachable == 0 and on (cluster, instance) raftfs_raft_is_leader == 1
         for: 1m
@@ -324,8 +344,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} is responding to requests with HTTP status 500
-          description: The cause is either a bug or corrupt data. Check the node's log.
+          summary: Server {{ $labels.instance }} is responding to requests with HTTP status 500
+          description: The cause is either a bug or corrupt data. Check the server's log.
 
       - alert: RaftfsUpgradeUnfinished
         expr: max by (cluster) (raftfs_member_format_version_max) > min by (cluster) (raftfs_format_version)

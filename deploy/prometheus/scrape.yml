@@ -20,7 +20,7 @@ scrape_configs:
         labels:
           cluster: files
 
-  # Every frontend. Frontends export only HTTP metrics.
+  # Every frontend. Frontends export only HTTP, certificate and worker metrics.
   - job_name: raftfs-frontends
     scheme: https
     tls_config:
@@ -29,5 +29,19 @@ scrape_configs:
       credentials_file: /etc/prometheus/raftfs.token
     static_configs:
       - targets: ["10.0.0.10:7400"]
+        labels:
+          cluster: files
+
+  # Every S3 and WebDAV gateway. Delete this job if you have none.
+  - job_name: raftfs-gateways
+    scheme: https
+    metrics_path: /
+    params: {metrics: [""]}
+    tls_config:
+      ca_file: /etc/prometheus/raftfs-ca.crt
+    authorization:
+      credentials_file: /etc/prometheus/raftfs.token
+    static_configs:
+      - targets: ["10.0.0.10:7410"]
         labels:
           cluster: files

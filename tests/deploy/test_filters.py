@@ -149,7 +149,7 @@ def test_toml_strings_are_quoted() -> None:
 
 def test_prometheus_scrapes_frontends_at_their_own_addresses() -> None:
     hosts = {"f1": {"ansible_host": "192.0.2.21"}, "f2": {"raftfs_address": "2001:db8::1", "raftfs_frontend_port": 80}}
-    assert filters.frontend_targets(hosts, hosts, 7400) == ["192.0.2.21:7400", "[2001:db8::1]:80"]
+    assert filters.scrape_targets(hosts, hosts, "frontend", 7400) == ["192.0.2.21:7400", "[2001:db8::1]:80"]
 
 
 MOUNT_ARGUMENTS = [

@@ -64,6 +64,7 @@ async def test_node_exports_every_metric_that_rules_and_dashboard_use(tmp_path: 
     expressions = [*EXPRESSIONS.values(), *PANEL_EXPRESSIONS]
     named = {name for expression in expressions for name in re.findall(r"(?:raftfs|process)_\w+", expression)}
     assert len(named) > 15
+    named.remove("raftfs_worker_restarts_total")  # of frontends and gateways; see tests/cli/process/test_workers.py
     config = node_with_tls(tmp_path)
     async with Node(config) as node, AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
         await report_lag(client, "c", "d", Lag(seconds=1, revisions=1, bytes=1))
@@ -124,7 +125,8 @@ def test_promtool_accepts_the_queries_of_the_dashboard(tmp_path: Path) -> None:
 
 HEALTHY = {
     'up{job="raftfs-nodes",instance="1"}': "1", 'up{job="raftfs-nodes",instance="2"}': "1",
-    'up{job="raftfs-frontends",instance="f"}': "1",
+    'up{job="raftfs-frontends",instance="f"}': "1", 'up{job="raftfs-gateways",instance="g"}': "1",
+    'raftfs_worker_restarts_total{instance="g"}': "0x10 1x140",
     'raftfs_raft_is_leader{instance="1"}': "1", 'raftfs_raft_is_leader{instance="2"}': "0",
     'raftfs_raft_has_quorum{instance="1"}': "1", 'raftfs_raft_has_quorum{instance="2"}': "1",
     'raftfs_member_reachable{instance="1",member="n2"}': "1",
@@ -171,14 +173,18 @@ HEALTHY = {
 
 UNHEALTHY = {
     "RaftfsNoLeader": {'raftfs_raft_is_leader{instance="1"}': "0"},
-    "RaftfsQuorumLost": dict.fromkeys(
-        ['raftfs_raft_has_quorum{instance="1"}', 'raftfs_raft_has_quorum{instance="2"}'], "0"
-    ),
+    "RaftfsQuorumLost": {
+        'raftfs_raft_has_quorum{instance="1"}': "0",
+        'raftfs_raft_has_quorum{instance="2"}': "0",
+        'up{job="raftfs-gateways",instance="g"}': "0",
+    },
     "RaftfsNoNodeAnswers": dict.fromkeys(
         ['up{job="raftfs-nodes",instance="1"}', 'up{job="raftfs-nodes",instance="2"}'], "0"
     ),
     "RaftfsNodeDown": {'up{job="raftfs-nodes",instance="2"}': "0"},
     "RaftfsFrontendDown": {'up{job="raftfs-frontends",instance="f"}': "0"},
+    "RaftfsGatewayDown": {'up{job="raftfs-gateways",instance="g"}': "0"},
+    "RaftfsWorkerRestarted": {'raftfs_worker_restarts_total{instance="g"}': "0x140 1x10"},
     "RaftfsMemberUnreachable": {'raftfs_member_reachable{instance="1",member="n2"}': "0"},
     "RaftfsNodeCutOff": {'raftfs_raft_has_quorum{instance="2"}': "0"},
     "RaftfsNotReady": {'raftfs_check_ok{instance="2",check="lag"}': "0"},

@@ -14,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -78,7 +79,9 @@ TEMPLATES = [
 ]
 
 
-def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, Any]]) -> str:
+def play(
+    folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, Any]], gateways: Sequence[str] = ()
+) -> str:
     """Run tasks with the roles' variables on hosts that are all this machine, and return ansible-playbook's output."""
     bin_dir = Path(sys.executable).parent
     program = shutil.which("ansible-playbook", path=f"{bin_dir}:{os.environ['PATH']}")
@@ -91,7 +94,8 @@ def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, A
     wheel.touch()
     here = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "raftfs_address": "192.0.2.1"}
     given = {"raftfs_cluster_id": "files", "raftfs_wheel": str(wheel), "raftfs_root_token": "raftfs_" + "a" * 43}
-    inventory = {"all": {"vars": defaults | here | given, "children": {"raftfs_nodes": {"hosts": hosts}}}}
+    groups = {"raftfs_nodes": {"hosts": hosts}, "raftfs_s3": {"hosts": dict.fromkeys(gateways)}}
+    inventory = {"all": {"vars": defaults | here | given, "children": groups}}
     (folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
     files = [str(ROLES / role / "vars/main.yml") for role in ("raftfs", "raftfs_frontend")]
     plays = [{"hosts": "all", "gather_facts": False, "vars_files": files, "tasks": tasks}]
@@ -164,7 +168,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
         f"'{Path(path).name}': lookup('ansible.builtin.template', '{ROLES / path}')" for path in TEMPLATES
     )
     write = {"content": "{{ {%s} | to_json }}" % texts, "dest": "%s/{{ inventory_hostname }}.json" % folder}  # noqa: UP031
-    output = play(folder, hosts, [{"ansible.builtin.copy": write}])
+    output = play(folder, hosts, [{"ansible.builtin.copy": write}], gateways=["on"])
     assert "failed=0" in output, output
     return {name.removeprefix("word-"): json.loads((folder / f"{name}.json").read_text()) for name in hosts}
 
@@ -202,6 +206,14 @@ def test_workers_and_local_reads_reach_their_own_service(made: dict[str, dict[st
     assert variables("on", "s3") == ["NODE_DATA_DIR=/var/lib/raftfs", "WORKERS=3"]
     assert variables("on", "frontend") == ["WORKERS=2"]
     assert variables("on", "webdav") == []
+
+
+@pytest.mark.cluster
+def test_prometheus_scrapes_the_gateways(made: dict[str, dict[str, str]]) -> None:
+    nodes, gateways = yaml.safe_load(made["off"]["raftfs-scrape.yml.j2"])["scrape_configs"]
+    assert "params" not in nodes
+    assert (gateways["job_name"], gateways["params"]) == ("raftfs-gateways", {"metrics": [""]})
+    assert gateways["static_configs"][0]["targets"] == ["192.0.2.1:7410"]
 
 
 @pytest.mark.cluster

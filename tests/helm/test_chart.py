@@ -182,6 +182,12 @@ def test_the_secrets_command_provides_all_that_the_chart_uses(objects: Objects, 
     for member in NodeConfig.load(config_file(objects, "members", tmp_path), id="files-raftfs-0").members:
         assert {member.id, str(urlsplit(member.url).hostname).replace(member.id, "*", 1)} <= {*names("members")}
         assert member.id not in {*names("frontend"), *names("s3"), *names("webdav")}
+    for (kind, name), one in objects.items():
+        if kind == "PodMonitor":
+            [endpoint] = one["spec"]["podMetricsEndpoints"]
+            component = name.rpartition("-")[2]
+            assert endpoint["tlsConfig"]["serverName"] in names(component)
+            assert ("params" in endpoint) == (component in ("s3", "webdav"))
     assert {"files-raftfs-frontend", "files-raftfs-frontend.team.svc"} <= {*names("frontend")}
 
 

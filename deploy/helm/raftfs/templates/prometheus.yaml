@@ -9,10 +9,11 @@ metadata:
     {{- include "raftfs.podLabels" (list . "alerts" (dict "podLabels" .Values.prometheus.labels)) | nindent 4 }}
 spec:
   {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
-{{- range $kind, $job := dict "members" "raftfs-nodes" "frontend" "raftfs-frontends" }}
+{{- range $kind, $job := dict "members" "raftfs-nodes" "frontend" "raftfs-frontends" "s3" "raftfs-gateways" "webdav" "raftfs-gateways" }}
 {{- $isMembers := eq $kind "members" }}
-{{- if or $isMembers $.Values.frontend.enabled }}
-{{- $scheme := ternary "https" "http" (or $isMembers $.Values.frontend.tls) }}
+{{- $values := get $.Values $kind }}
+{{- if or $isMembers $values.enabled }}
+{{- $scheme := ternary "https" "http" (or $isMembers $values.tls) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -28,10 +29,14 @@ spec:
   podMetricsEndpoints:
     - port: {{ $scheme }}
       scheme: {{ $scheme }}
+      {{- if eq $job "raftfs-gateways" }}
+      path: /
+      params: {metrics: [""]}
+      {{- end }}
       authorization:
         credentials: {name: {{ include "raftfs.secretName" $ | quote }}, key: prometheus.token}
       tlsConfig:
-        serverName: {{ ternary (printf "%s-0" $name) (printf "%s-frontend" $name) $isMembers }}
+        serverName: {{ ternary (printf "%s-0" $name) (printf "%s-%s" $name $kind) $isMembers }}
         ca:
           secret: {name: {{ include "raftfs.tlsSecretName" (list $ $kind) }}, key: ca.crt}
       # The alerts depend on these labels.
