@@ -2,6 +2,7 @@
 
 The kernel would give most connections to whichever worker wakes first, and clients keep them for thousands of requests.
 A worker with more than the average therefore leaves a connection to the others, unless they do not react.
+SO_REUSEPORT is no substitute: it assigns connections at random, even to a frozen worker.
 """
 
 from __future__ import annotations
