@@ -14,7 +14,9 @@ from raftfs.net.multiplexing_protocol import FramedEntry
 BARRIER_TARGET: Final = "/v1/local-reads/barrier"
 HEARTBEAT_TARGET: Final = "/v1/local-reads/heartbeat"
 
-FallbackReason: TypeAlias = Literal["node", "directory", "leader", "key", "permission", "state", "chunk", "unsupported"]
+FallbackReason: TypeAlias = Literal[
+    "concurrency", "node", "directory", "leader", "key", "permission", "state", "chunk", "unsupported"
+]
 """Why a read was sent to the leader instead. See the metric ``raftfs_local_reads_total``."""
 RESULTS: Final[tuple[str, ...]] = ("local", *get_args(FallbackReason))
 

@@ -7,8 +7,9 @@ handled by the slow path's own functions, and the slow path takes over unless th
 from __future__ import annotations
 
 import asyncio
+import math
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -30,7 +31,7 @@ from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.bucket_settings import BucketSettingsCache
-from raftfs.s3.call import bucket_path, object_path
+from raftfs.s3.call import S3GatewaySettings, bucket_path, object_path
 from raftfs.s3.conditions import evaluate_read_conditions
 from raftfs.s3.local_reads import LocalReads
 from raftfs.s3.operations.objects import apply_range_to_response, object_headers, parse_range
@@ -48,11 +49,13 @@ class S3FastPath:
     """The fast path for GetObject and HeadObject requests whose access key and bucket settings are cached."""
 
     def __init__(
-        self, keys: AccessKeyCache, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath,
+        self, keys: AccessKeyCache, buckets: BucketSettingsCache, settings: S3GatewaySettings, slow_path: SlowPath,
         local_reads: LocalReads | None,
     ) -> None:  # fmt: skip
-        self._keys, self.bucket_cache, self._domains, self.slow_path = keys, buckets, domains, slow_path
+        self._keys, self.bucket_cache, self._domains, self.slow_path = keys, buckets, settings.domains, slow_path
         self._local_reads = local_reads
+        self._busy_reads_min = settings.local_read_concurrency
+        self._busy_until_s = -math.inf  # in event loop time
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         self.slow_call_timer = SlowCallTimer(self.adaptive_timeout)
 
@@ -78,15 +81,22 @@ class S3FastPath:
         except S3Error:  # the slow path reports it
             return None
         client = self._keys.client_for_key(signer.access_key, signer.secret)
-        get = _PendingGet(self, call, request, client, path, signer.secret)
         # An older node would not check the key at the barrier.
         local_reads = self._local_reads if self._keys.nodes_check_tokens else None
-        if not (get.try_read_locally(local_reads) or get.try_send_to_leader()):
+        get = _PendingGet(self, call, request, client, path, signer.secret, local_reads)
+        if not get.try_start(prefers_local=local_reads is not None and self._is_busy(get.sent_s)):
             return None
         if not self._keys.nodes_check_tokens:
             get.secret_read = self._keys.start_secret_read(signer.access_key)
         self.slow_call_timer.add(call, get.sent_s)
         return get.continuation
+
+    def _is_busy(self, now_s: float) -> bool:
+        """Return True if reads have recently been concurrent enough to share barriers. A barrier costs more than a
+        short read from the leader. The delay keeps both routes from serving small batches side by side."""
+        if len(self.slow_call_timer) + 1 >= self._busy_reads_min:
+            self._busy_until_s = now_s + limits.LOCAL_READ_BUSY_S
+        return now_s < self._busy_until_s
 
     def _authenticate(self, request: S3Request) -> Signer:
         """Raises S3Error if the signature is wrong, or if the key's secret is not cached."""
@@ -111,13 +121,13 @@ class _PendingGet:
     """A fast-path GET or HEAD that is waiting for a local read or for the leader's response."""
 
     __slots__ = (
-        "_call", "_client", "_fast_path", "_part", "_path", "_range_header", "_request", "_secret", "continuation",
-        "secret_read", "sent_s",
+        "_call", "_client", "_fast_path", "_local_reads", "_part", "_path", "_range_header", "_request", "_secret",
+        "continuation", "secret_read", "sent_s",
     )  # fmt: skip
 
     def __init__(
         self, fast_path: S3FastPath, call: FastPathCall, request: S3Request, client: GatewayClient, path: str,
-        secret: str,
+        secret: str, local_reads: LocalReads | None,
     ) -> None:  # fmt: skip
         self._fast_path = fast_path
         self._call = call
@@ -125,19 +135,26 @@ class _PendingGet:
         self._client = client
         self._path = path
         self._secret = secret
+        self._local_reads = local_reads  # None once they have been tried
         self._part = parse_range(request)
         self._range_header = None if self._part.range is None else self._part.range.header
         self.continuation = _SlowPathContinuation(fast_path.slow_path, call.request)
         self.sent_s = call.request.clock()  # event loop time
         self.secret_read: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
 
-    def try_read_locally(self, local_reads: LocalReads | None) -> bool:
+    def try_start(self, *, prefers_local: bool) -> bool:
+        if prefers_local:
+            return self._try_read_locally() or self._try_send_to_leader()
+        return self._try_send_to_leader() or self._try_read_locally()
+
+    def _try_read_locally(self) -> bool:
+        local_reads, self._local_reads = self._local_reads, None
         if local_reads is None:
             return False
         is_head = self._call.request.is_head
         return local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result)
 
-    def try_send_to_leader(self) -> bool:
+    def _try_send_to_leader(self) -> bool:
         method = self._call.request.method
         read = self._client.start_read(method, file_url_path(self._path), self._range_header, self.on_response)
         self.continuation.read = read
@@ -146,11 +163,13 @@ class _PendingGet:
     def _on_local_result(self, local: LocalResponse | None) -> None:
         if not self._call.is_open:  # it took too long
             return
-        self.continuation.read = local
         if local is None:
-            if not self.try_send_to_leader():
+            has_asked_leader = self.continuation.read is not None
+            if has_asked_leader or not self._try_send_to_leader():
                 self._finish(None)
-        elif local.entry is None or local.stream is not None:
+            return
+        self.continuation.read = local
+        if local.entry is None or local.stream is not None:
             self._finish(None)
         else:
             self._finish(self._build_response(local.entry, local.body))
@@ -160,6 +179,11 @@ class _PendingGet:
         if self.secret_read is not None and not self.secret_read.done():
             self.secret_read.add_done_callback(lambda _: self.on_response(result))
             return
+        if self._local_reads is not None and not isinstance(result, Exception):
+            if result.status:
+                self._local_reads.count("concurrency")
+            elif self._try_read_locally():  # too long for a frame, and therefore worth a barrier of its own
+                return
         response = None
         if not isinstance(result, Exception) and result.entry is not None and self._is_key_valid():
             response = self._build_response(result.entry, result.body)

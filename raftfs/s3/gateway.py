@@ -73,7 +73,7 @@ class S3Gateway:
         self._keys, self._settings = keys, settings
         self._bucket_cache = BucketSettingsCache(keys.gateway_store, settings.lifecycle_day_s)
         self.fast_path = _FastPathsByMethod(
-            S3FastPath(keys, self._bucket_cache, settings.domains, self.respond, local_reads),
+            S3FastPath(keys, self._bucket_cache, settings, self.respond, local_reads),
             S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),
         )
         self._admin_api = AdminApi(keys.gateway_store)

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
 import msgspec
 
@@ -64,7 +64,9 @@ class LocalReads:
         self._queued: list[_Read] = []  # Invariant: no barrier that was already sent is used for these.
         self._server: asyncio.Task[None] | None = None  # serves ``_queued``
         self._reporter: asyncio.Task[None] | None = None
+        self._is_closed = False
         self._member_url: str | None = None
+        self._served_s = -math.inf  # when the database was last used
         self._paused_until_s = -math.inf
         self._problem: ReplicaUnusable | None = None  # the reason for the pause, until a batch succeeds
         self._next_warning_s = -math.inf
@@ -78,6 +80,7 @@ class LocalReads:
         return f"<LocalReads of {self._replica!r}, {len(self._queued)} waiting>"
 
     async def close(self) -> None:
+        self._is_closed = True
         tasks = [task for task in (self._server, self._reporter) if task is not None]
         for task in tasks:
             task.cancel()
@@ -88,20 +91,27 @@ class LocalReads:
         self, client: GatewayClient, path: str, is_head: bool, byte_range: str | None, on_result: ResultCallback
     ) -> bool:
         """Start a read with the token of ``client``, or return False if it must be sent to the leader."""
-        if self._reporter is None:
-            self._reporter = asyncio.create_task(self._report_until_idle())
         key = client.token_digest
         leader_url = client.cached_leader_url
         if self._problem is not None and self._loop.time() < self._paused_until_s:
-            self._results[self._problem.reason] += 1
+            self.count(self._problem.reason)
             return False
         if leader_url is None or key in self._skipped_keys:
-            self._results["leader" if leader_url is None else "key"] += 1
+            self.count("leader" if leader_url is None else "key")
             return False
         self._queued.append(_Read(self, client, key, leader_url, path, is_head, byte_range, on_result))
         if self._server is None:
             self._server = asyncio.create_task(self._serve_queued())
+            self._start_reporting()
         return True
+
+    def count(self, result: FallbackReason | Literal["local"]) -> None:
+        self._results[result] += 1
+        self._start_reporting()
+
+    def _start_reporting(self) -> None:
+        if self._reporter is None and not self._is_closed:
+            self._reporter = asyncio.create_task(self._report_until_idle())
 
     async def _serve_queued(self) -> None:
         try:
@@ -120,6 +130,7 @@ class LocalReads:
                     self._record_success()
         finally:
             self._server = None
+            self._served_s = self._loop.time()
 
     def _take_batch(self) -> tuple[list[_Read], set[str]]:
         batch = []
@@ -178,12 +189,12 @@ class LocalReads:
                 return
             response = msgspec.structs.replace(response, stream=partial(self._download, response.stream, revision))
         else:
-            self._results["local"] += 1
+            self.count("local")
             self._bytes += response.length
         read.on_result(response)
 
     def on_fallback(self, read: _Read, reason: FallbackReason) -> None:
-        self._results[reason] += 1
+        self.count(reason)
         if reason == "key":
             self._skipped_keys.add(read.key)
         elif reason == "leader":
@@ -194,7 +205,7 @@ class LocalReads:
         self, stream: LocalStream, revision: int, zero_copy: bool
     ) -> AsyncGenerator[bytes | LocalPart, None]:
         """Count a download, and have the heartbeats protect its revision from pruning while it lasts."""
-        result = "local"
+        result: Literal["local", "chunk"] = "local"
         self._downloads[revision] += 1
         try:
             async with aclosing(stream(zero_copy)) as pieces:
@@ -205,24 +216,23 @@ class LocalReads:
             result = "chunk"
             raise
         finally:
-            self._results[result] += 1
+            self.count(result)
             self._downloads[revision] -= 1
             if not self._downloads[revision]:
                 del self._downloads[revision]
-            if self._reporter is None:
-                self._reporter = asyncio.create_task(self._report_until_idle())
 
     async def _report_until_idle(self) -> None:
-        """Send heartbeats. In the end, close the database, so that no deleted file or erased data stays in use."""
-        active_s = self._loop.time()
-        while self._server is not None or self._loop.time() - active_s < limits.LOCAL_READ_IDLE_S or self._results:
+        """Send heartbeats, and close an unused database, so that no deleted file or erased data stays in use."""
+        while True:
             await asyncio.sleep(limits.LOCAL_READ_HEARTBEAT_S)
             self._skipped_keys.clear()
             if self._results or self._downloads:
-                active_s = self._loop.time()
                 await self._send_heartbeat()
-        self._replica.release_files()
-        self._reporter = None
+            if self._server is None and self._loop.time() - self._served_s >= limits.LOCAL_READ_IDLE_S:
+                self._replica.release_files()
+                if not (self._results or self._downloads):
+                    self._reporter = None
+                    return
 
     async def _send_heartbeat(self) -> None:
         results, self._results = self._results, Counter()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import re
 import shutil
@@ -9,7 +10,7 @@ import socket
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -22,6 +23,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Pruned
 from raftfs.revisions import StoreRevision
 from raftfs.s3.auth.access_keys import AccessKeyCache
+from raftfs.s3.call import S3GatewaySettings
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
@@ -30,8 +32,10 @@ from raftfs.testing import LocalCluster
 from tests.s3.conftest import Endpoint
 from tests.s3.test_fast_path import exchange, signed
 from tests.server.api.test_fast_path import requires_fast_path
-from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster, wait_until
+from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster, wait_caught_up, wait_until
 from tests.support.corruption import flip_bit_in_place
+from tests.system.operations.test_recover import run_recover
+from tests.system.operations.test_state_transfer import SHORT_LOG, oldest_segment
 
 pytestmark = requires_fast_path
 CHUNK = limits.CHUNK_BYTES
@@ -101,10 +105,11 @@ class Site(NamedTuple):
 
 
 @contextmanager
-def gateway(cluster: LocalCluster, data_dir: Path | None) -> Iterator[str]:
+def gateway(cluster: LocalCluster, data_dir: Path | None, concurrency: int = 1, endpoint: str = "") -> Iterator[str]:
     thread = EventLoopThread()
-    config = S3Config("127.0.0.1:0", local_replica=None if data_dir is None else LocalReplica(data_dir))
-    with cluster.client() as client:
+    settings = S3GatewaySettings(local_read_concurrency=concurrency)
+    config = S3Config("127.0.0.1:0", settings, local_replica=None if data_dir is None else LocalReplica(data_dir))
+    with cluster.client(endpoint or cluster.url) as client:
         server = S3Server(config, AccessKeyCache(client.options))
     thread.run(server.__aenter__())
     try:
@@ -273,6 +278,17 @@ def test_download_outlasts_the_history_of_its_file(site: Site) -> None:
     fs.cluster_configure({"history_age_s": None})
 
 
+def test_only_long_reads_are_local_without_concurrency(site: Site) -> None:
+    with gateway(site.cluster, site.cluster.data_dir("n1"), limits.LOCAL_READ_CONCURRENCY_DEFAULT) as url:
+        quiet = site._replace(beside=url)
+        quiet.repeat_until("concurrency", partial(quiet.get, "/bucket/small"))
+        assert quiet.locally("/bucket/large").endswith(LARGE)
+        assert quiet.locally("/bucket/large", Range="bytes=1-2000000").endswith(LARGE[1:2000001])
+        before = site.node_reads()
+        assert quiet.get("/bucket/small") == b"small"
+        assert site.node_reads() == before + 1
+
+
 def test_wrong_directory_is_never_read(site: Site, tmp_path: Path) -> None:
     with gateway(site.cluster, tmp_path / "copy") as url:
         other = site._replace(beside=url)
@@ -282,3 +298,81 @@ def test_wrong_directory_is_never_read(site: Site, tmp_path: Path) -> None:
         site.plain.fs.write("/bucket/after-the-copy", b"new")
         for _ in range(3):  # outlasts the pause after the missing directory
             other.repeat_until("directory", partial(other.get, "/bucket/after-the-copy"))
+
+
+def require_local_reads_of_new_writes(site: Site, *nodes: str) -> None:
+    """Check reads after writes, until two heartbeats have counted local ones."""
+
+    def write_and_read() -> None:
+        data = random.randbytes(random.choice((10, 5000, 100_000)))
+        site.plain.fs.write("/bucket/latest", data)
+        assert site.get("/bucket/latest") == data
+
+    for _ in range(2):
+        site.repeat_until("local", write_and_read, *nodes)
+
+
+@pytest.mark.deep
+def test_reads_stay_linearizable_while_the_node_fails_and_gets_other_files() -> None:
+    with run_site(3, **SHORT_LOG) as site:
+        cluster = site.cluster
+        fs = site.plain.fs
+        database = cluster.data_dir("n1") / "state.db"
+        require_local_reads_of_new_writes(site)
+
+        cluster.pause("n1")
+        fs.write("/bucket/small", b"while frozen")
+        assert site.get("/bucket/small") == b"while frozen"
+        cluster.resume("n1")
+        require_local_reads_of_new_writes(site)
+
+        with database.open("rb") as old:  # keeps its inode from being reused
+            cluster.kill("n1")
+            behind = max(int(path.stem) for path in (cluster.data_dir("n1") / "journal").glob("*.segment"))
+
+            def is_log_truncated() -> bool:
+                for _ in range(10):
+                    data = random.randbytes(30_000)
+                    fs.write("/bucket/small", data)
+                    assert site.get("/bucket/small") == data
+                return all(oldest_segment(cluster.data_dir(node) / "journal") > behind + 50 for node in ("n2", "n3"))
+
+            wait_until("the logs to be truncated", is_log_truncated)
+            cluster.start("n1", wait=False)
+            replaced = os.fstat(old.fileno()).st_ino
+
+            def is_replaced() -> bool:
+                assert site.get("/bucket/small") == fs.read("/bucket/small")
+                with suppress(FileNotFoundError):
+                    return database.stat().st_ino != replaced
+                return False
+
+            wait_until("the state snapshot", is_replaced)
+            wait_caught_up(cluster)
+            require_local_reads_of_new_writes(site)
+
+        fs.write("/bucket/large", LARGE)
+        wait_caught_up(cluster)
+        for chunk in (1, 0):
+            chunk_path(cluster.data_dir("n1") / "chunks", hash_chunk(LARGE[chunk * CHUNK :][:CHUNK])).unlink()
+            assert site.get("/bucket/large") == LARGE
+
+
+@pytest.mark.deep
+def test_node_of_the_old_cluster_is_not_read_after_a_recovery() -> None:
+    with run_site(3) as site:
+        cluster = site.cluster
+        wait_caught_up(cluster)
+        cluster.stop("n3")
+        run_recover("--config", str(cluster.data_dir("n3").parent / "raftfs.toml"), "--yes")
+        cluster.start("n3", wait=False)
+        with cluster.client(cluster.node_urls["n3"]) as recovered, ExitStack() as stack:
+            recovered.write("/bucket/small", b"recovered")
+            url = stack.enter_context(gateway(cluster, cluster.data_dir("n1"), endpoint=cluster.node_urls["n3"]))
+            other = site._replace(beside=url)
+
+            def read() -> None:
+                assert other.get("/bucket/small") == b"recovered"
+
+            other.repeat_until("node", read, "n3")
+            assert not other.results("n3")["local"]

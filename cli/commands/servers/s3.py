@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from raftfs.limits import LOCAL_READ_CONCURRENCY_DEFAULT
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
@@ -36,6 +37,15 @@ _NodeDataDir = Annotated[
         metavar="DIR",
         envvar="RAFTFS_NODE_DATA_DIR",
         help="Data directory of a node on this machine, from which the gateway then reads objects directly.",
+    ),
+]
+_LocalReadConcurrency = Annotated[
+    int,
+    typer.Option(
+        metavar="N",
+        min=1,
+        envvar="RAFTFS_LOCAL_READ_CONCURRENCY",
+        help="With --node-data-dir, read small objects directly once a worker has this many reads in progress.",
     ),
 ]
 
@@ -69,6 +79,7 @@ def run(
         ),
     ] = _DAY_S,
     node_data_dir: _NodeDataDir = None,
+    local_read_concurrency: _LocalReadConcurrency = LOCAL_READ_CONCURRENCY_DEFAULT,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
@@ -100,7 +111,8 @@ def run(
     if lifecycle_day != _DAY_S:
         logging.getLogger("raftfs.s3").warning("a day in lifecycle rules lasts only %d seconds", lifecycle_day)
     cluster = GatewayClient(**connection.client_kwargs()).options
-    settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
+    domains = tuple(name.lower() for name in domain or ["localhost"])
+    settings = S3GatewaySettings(region, domains, lifecycle_day, local_read_concurrency=local_read_concurrency)
     config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats, local_replica=replica)
 
     def create_server() -> S3Server:

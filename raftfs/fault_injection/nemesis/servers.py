@@ -153,6 +153,7 @@ class ServerProcesses:
         endpoints = ",".join(self.urls[node] for node in self.initial_nodes)
         data_dir = self._roots[self.gateways[name]] / "data"
         options = [f"--listen={listen}", f"--endpoint={endpoints}", f"--node-data-dir={data_dir}"]
+        options.append("--local-read-concurrency=1")
         return ["s3", "run", "--insecure", f"--workers={_WORKERS}", *options]
 
     def workers(self, name: str) -> list[Process]:

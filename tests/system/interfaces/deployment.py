@@ -128,6 +128,7 @@ def _start_clients(
     stack: ExitStack, cluster: LocalCluster, secret: str, port: int, timeout_s: float, *, beside: str
 ) -> Clients:
     environment = raftfs_environment() | {"RAFTFS_NODE_DATA_DIR": str(cluster.data_dir(beside))}
+    environment["RAFTFS_LOCAL_READ_CONCURRENCY"] = "1"
     pids = []
     addresses = {"s3": f"127.0.0.1:{port}", "webdav": f"127.0.0.1:{port + 1}"}
     for gateway, address in addresses.items():

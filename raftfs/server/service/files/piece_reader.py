@@ -20,6 +20,7 @@ from raftfs.server.service.lru import lru_put
 from raftfs.server.state.commands import ChunkRef, Patch
 from raftfs.server.state.storage.patches import apply_patches
 from raftfs.server.state.storage.pieces import ContentPiece
+from raftfs.workers import per_worker
 
 _BLOCK_BYTES: Final = limits.SLOW_CLIENT_BLOCK_BYTES
 
@@ -63,8 +64,10 @@ class DownloadMemoryLimits:
     another download's next chunk."""
 
     def __init__(self) -> None:
-        self.current_chunks = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
-        self.read_ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
+        # A gateway's workers divide the memory for local reads among them.
+        self.current_bytes_max = max(per_worker(limits.READ_BYTES_MAX), 2 * limits.CHUNK_BYTES)
+        self.current_chunks = WeightedSemaphore(self.current_bytes_max)  # for the chunk that each download is sending
+        self.read_ahead = WeightedSemaphore(max(per_worker(limits.READ_AHEAD_BYTES_MAX), limits.CHUNK_BYTES))
         self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
         self.wait_timeout_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
         # LRU cache of chunks that were read whole for a range, by digest; essential without block checksums
@@ -162,7 +165,7 @@ class PieceReader:
         budget = self._memory.current_chunks
         if self._fetches:
             return True
-        if not part.can_be_fetched_whole or (not is_fast and budget.used >= limits.READ_BYTES_MAX // 2):
+        if not part.can_be_fetched_whole or (not is_fast and budget.used >= self._memory.current_bytes_max // 2):
             return False
         if not budget.try_acquire(part.piece.length):
             return False
