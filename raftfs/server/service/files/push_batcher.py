@@ -31,13 +31,14 @@ class _Batch:
 
 
 class PushBatcher:
-    """Pushes single chunks, in batches while other pushes are running."""
+    """Pushes single chunks, in batches while other pushes are running. A batch starts when one of those ends, when it
+    has twice their chunks, or after a wait that grows with their chunks. A few writers therefore hardly wait."""
 
     def __init__(self, sender: ChunkSender, proposer: Proposer) -> None:
         self._sender = sender
         self._proposer = proposer
         self._open_batches: dict[float, _Batch] = {}  # by the rounded timeout of their writes
-        self._running_pushes = 0
+        self._pushing_chunks = 0
 
     async def push(self, digest: bytes, data: bytes | memoryview, write: WriteOptions) -> PushResult:
         """Like ``ChunkSender.send``, and wait briefly for the replicas beyond the quorum. The result may cover other
@@ -64,26 +65,30 @@ class PushBatcher:
         batch = self._open_batches[timeout_s]
         batch.chunks[digest] = data
         batch.size += len(data)
-        # A member syncs the files of a batch one by one, so several pushes run at once to keep its disk's queue filled.
-        chunks_max = min(limits.PUSH_BATCH_GROWTH_CHUNKS * self._running_pushes, limits.CHUNKS_SYNCED_TOGETHER)
+        chunks_max = min(2 * self._pushing_chunks, limits.CHUNKS_SYNCED_TOGETHER)
         # On a slow link, a short frame overtakes the chunks of large uploads, and a batch would not.
         if len(batch.chunks) >= chunks_max or (len(batch.chunks) == 1 and self._sender.links.members_with_slow_link()):
             self._close(timeout_s)
 
     def _close(self, timeout_s: float) -> None:
-        self._open_batches.pop(timeout_s).closed.set()
-        self._running_pushes += 1
+        batch = self._open_batches.pop(timeout_s)
+        batch.closed.set()
+        self._pushing_chunks += len(batch.chunks)
+
+    async def _wait_until_closed(self, timeout_s: float, batch: _Batch) -> None:
+        wait_s = min(limits.PUSH_BATCH_WAIT_S * self._pushing_chunks, limits.PUSH_BATCH_WAIT_S_MAX)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await batch.closed.wait()
+        finally:
+            if not batch.closed.is_set():
+                self._close(timeout_s)
 
     async def _run_batch(self, timeout_s: float, batch: _Batch, write: WriteOptions) -> None:
         try:
-            try:
-                if not batch.closed.is_set():
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(limits.PUSH_BATCH_WAIT_S_MAX):
-                            await batch.closed.wait()
-            finally:
-                if not batch.closed.is_set():
-                    self._close(timeout_s)
+            if not batch.closed.is_set():
+                await self._wait_until_closed(timeout_s, batch)
             batch.result = await self._send(batch.chunks, write)
         except errors.StorageFull:
             if len(batch.chunks) == 1:  # otherwise some of the chunks may fit
@@ -92,7 +97,7 @@ class PushBatcher:
             batch.error = error
         finally:
             batch.ended.set()
-            self._running_pushes -= 1
+            self._pushing_chunks -= len(batch.chunks)
             for waiting in list(self._open_batches):
                 self._close(waiting)
 

@@ -15,7 +15,7 @@ from raftfs.server.state import SetPlacement
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 SIZE = 40_000
-COUNT = 1 + limits.PUSH_BATCH_GROWTH_CHUNKS  # the first write goes alone, and the others fill a batch
+COUNT = 3  # the first write goes alone, and the others fill a batch
 
 
 def content(number: int, size: int = SIZE) -> bytes:
