@@ -17,7 +17,18 @@ CODE_DIRS = ("bench", "cli", "deploy", "docs/references", "raftfs", "scripts", "
 DATA_PATHS = {"chunks/trimmed/", "journal/begun", "journal/term", "quarantine/", "snapshot/", "trimmed/", "unfinished/"}
 """Paths in a data directory or a backup."""
 
-FOREIGN_NAMES = {"Authorization", "EventSource", "Host", "IPAddressDeny", "O_TMPFILE", "Put", "XMLHttpRequest", "xRead"}
+FOREIGN_NAMES = {
+    "Authorization",
+    "EventSource",
+    "Host",
+    "IPAddressDeny",
+    "O_TMPFILE",
+    "Origin",
+    "Put",
+    "SO_REUSEPORT",
+    "XMLHttpRequest",
+    "xRead",
+}
 """Names that belong to other software or to a protocol."""
 
 
