@@ -53,6 +53,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         *old_versions,
         (Reader.object_lock, store.stat("/locked/hot")),
         (Reader.is_empty_since, "/emptied", revision),
+        (Reader.names_revision, store.stat("/bucket").inode),
         (Reader.read_pieces, version.content, middle, middle + 1),
         (Reader.chunk_digests, version.content, middle, middle + 1),
         (Reader.find_reusable_chunks, version.content, 0, version.stat.size, 10),
