@@ -107,6 +107,7 @@ class Inode:
         "pending_metadata",
         "possible_names",
         "ref_count",
+        "retry_lookup_s",
         "save_errno",
         "st_ino",
         "writers",
@@ -137,6 +138,8 @@ class Inode:
         # When a program last looked up its name, and the last time that the store certainly had it under that name.
         self.looked_up_s = 0.0
         self.name_verified_s = float("-inf")
+        # When a retry after ESTALE looked up its name, unless the kernel was allowed to cache the name since.
+        self.retry_lookup_s = float("-inf")
         # Until when the kernel may have its present name cached.
         self.kernel_cached_s = float("-inf")
         # When the mount learned that a cached name was outdated, and until when the kernel may have used that name.

@@ -80,6 +80,7 @@ class KernelCache:
         node.kernel_has_attributes = True
         if includes_name:
             node.kernel_cached_s = max(node.kernel_cached_s, now_s + ttl_s)
+            node.retry_lookup_s = float("-inf")
         return ttl_s
 
     def _ttl_while_watching_s(self, node: Inode) -> float:

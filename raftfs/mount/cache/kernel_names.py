@@ -172,6 +172,6 @@ class StaleNameGuard:
 def _is_covered_by_retry(node: Inode, stale: Inode, rejection: _Rejection) -> bool:
     """Return True if a retry that reaches ``node`` cannot have used the outdated name of ``stale``: that name was lost
     before the retry, or the retry has looked it up, or starts below the same directory, as a relative path does."""
-    if stale.name_lost_s <= rejection.at_s or stale.looked_up_s >= rejection.at_s:
+    if stale.name_lost_s <= rejection.at_s or stale.retry_lookup_s >= rejection.at_s:
         return True
-    return any(one.node_id == rejection.node_id for one in _path_upward(node))
+    return stale.is_directory and any(one.node_id == rejection.node_id for one in _path_upward(node))

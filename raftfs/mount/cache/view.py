@@ -169,6 +169,7 @@ class CachedView:
         if self.validator.was_current_since(node, since_s):
             node.name_verified_s = max(node.name_verified_s, since_s)
         if self.name_guard.may_be_retrying(thread):
+            node.retry_lookup_s = since_s
             return self.reference_and_encode_lookup(node)
         return self.reference_and_encode_lookup(node, max(ttl_s, self.validator.remaining_ttl_s()))
 
