@@ -19,60 +19,18 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final, TypeAlias
 
-from raftfs.mount.kernel import abi
+from raftfs.mount.kernel import abi, expiry_process
+from raftfs.mount.kernel.expiry_process import NODE_ID_BYTES
 
 _Names: TypeAlias = dict[str, list[Callable[[], None]]]
 """Names in one directory, each with the functions to call once it has expired."""
 
 _THREADS: Final = 8  # so that a locked directory does not delay the others
 _BATCH_NAMES: Final = 50  # the batches of all threads must fit into the socket's buffer
-_NODE_ID_BYTES: Final = 8
-
-# A message is a directory's node ID and its notifications, and the response is that ID. The first response is 0.
-_SCRIPT: Final = """
-import errno, os, select, socket, struct, sys, threading
-device, mount = int(sys.argv[1]), socket.socket(fileno=0)
-
-def write(data):
-    try:
-        os.write(device, data)
-    except OSError:  # the name is not cached, the request has ended, or the directory is unmounted
-        pass
-
-def notify():
-    while message := mount.recv(1 << 16):
-        rest = message[8:]
-        while rest:
-            (length,) = struct.unpack_from("<I", rest)
-            write(rest[:length])
-            rest = rest[length:]
-        mount.send(message[:8])
-
-def fail_requests():
-    try:
-        while request := os.read(device, 2 << 20):
-            write(struct.pack("<Ii", 16, -errno.ENOTCONN) + request[8:16])
-    except OSError:
-        pass
-
-threads = [threading.Thread(target=notify) for _ in range(int(sys.argv[2]))]
-for thread in threads:
-    thread.start()
-mount.send(bytes(8))
-hangup = select.poll()
-hangup.register(mount, select.POLLHUP)
-hangup.poll()
-for thread in threads:
-    while thread.is_alive():
-        fail_requests()
-        thread.join(0.01)
-fail_requests()
-os.close(device)
-"""
 
 
 class NameExpiry:
-    """Expires names in the order of their directories' requests, with one batch in flight per directory."""
+    """Queues names for the child process, with one batch in flight per directory."""
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
@@ -103,7 +61,7 @@ class NameExpiry:
             self._in_flight[directory_id] = batch
             notifications = b"".join(_encode_notification(directory_id, name) for name in batch)
             with suppress(ConnectionError):  # ``run`` notices that the child has died
-                self._socket.send(directory_id.to_bytes(_NODE_ID_BYTES) + notifications)
+                self._socket.send(directory_id.to_bytes(NODE_ID_BYTES) + notifications)
 
     async def run(self, descriptor: int) -> None:
         """Start the child for a FUSE device, and return when it has died. Raise OSError if it cannot be started."""
@@ -112,20 +70,20 @@ class NameExpiry:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with ours:
             with theirs:
-                self._process = _start_child(descriptor, theirs)
+                process = self._process = _start_child(descriptor, theirs)
             ours.setblocking(False)
             try:
                 with suppress(ConnectionError):
                     await self._receive_responses(ours)
                 if not self.is_running:
-                    self._process, failed = None, self._process
-                    raise ChildProcessError(f"it exited with status {await asyncio.to_thread(failed.wait)}")
+                    self._process = None
+                    raise ChildProcessError(f"it exited with status {await asyncio.to_thread(process.wait)}")
             finally:
                 self._socket = None
                 self._requeue_in_flight()
 
     async def _receive_responses(self, connection: socket.socket) -> None:
-        while response := await asyncio.get_running_loop().sock_recv(connection, _NODE_ID_BYTES):
+        while response := await asyncio.get_running_loop().sock_recv(connection, NODE_ID_BYTES):
             self._socket = connection
             for callbacks in self._in_flight.pop(int.from_bytes(response), {}).values():
                 for on_expired in callbacks:
@@ -149,7 +107,7 @@ def _start_child(descriptor: int, connection: socket.socket) -> subprocess.Popen
     try:
         fcntl.ioctl(clone, abi.CLONE_DEVICE, descriptor.to_bytes(4, sys.byteorder))
         return subprocess.Popen(
-            [sys.executable, "-I", "-S", "-c", _SCRIPT, str(clone), str(_THREADS)],
+            [sys.executable, "-I", "-S", expiry_process.__file__, str(clone), str(_THREADS)],
             cwd="/",
             pass_fds=[clone],
             start_new_session=True,

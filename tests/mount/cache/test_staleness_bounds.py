@@ -57,7 +57,7 @@ class ProxiedMount(NamedTuple):
         """Return the child process that expires names."""
         for pid in Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split():
             with suppress(OSError):
-                if b"POLLHUP" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                if b"expiry_process" in Path(f"/proc/{pid}/cmdline").read_bytes():
                     return int(pid)
         return None
 
