@@ -17,10 +17,12 @@ import pytest
 
 from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from tests.support.clusters import wait_until
 
 DEAD_MOUNT_ERRNOS = (errno.ENOTCONN, errno.ECONNABORTED)  # the latter while the children of a killed mount exit
 _START_TIMEOUT_S = 60.0
 _numbers = itertools.count(1)
+_watch_markers: list[Path] = []  # one file, as each of the shared ``mounts`` sees it
 
 
 class SharedDirectory(NamedTuple):
@@ -33,8 +35,18 @@ class SharedDirectory(NamedTuple):
 
 
 def wait_for_kernel_cache_expiry() -> None:
-    """Wait until the kernel's cached names and attributes have expired; docs/how-to/mount.md gives the limit."""
+    """Wait until cached names and attributes are current; docs/how-to/mount.md gives the limit. On an overloaded
+    machine, the watch can take longer, so first wait until the shared mounts have seen a later change."""
+    if _watch_markers:
+        _wait_for_watch(*_watch_markers)
+        _wait_for_watch(*reversed(_watch_markers))
     time.sleep(0.1)
+
+
+def _wait_for_watch(watching: Path, writing: Path) -> None:
+    size = watching.stat().st_size + 1
+    os.truncate(writing, size)
+    wait_until("the watch", lambda: watching.stat().st_size == size)
 
 
 def skip_unless_mountable() -> None:
@@ -102,7 +114,10 @@ def mounts(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     folder = tmp_path_factory.mktemp("mounts")
     (url,) = store.options.endpoints
     both = [MountProcess(folder / name, url) for name in ("here", "there")]
+    store.write("/watch/marker", b"", parents=True)
+    _watch_markers[:] = [one.directory / "watch" / "marker" for one in both]
     yield both[0].directory, both[1].directory
+    _watch_markers.clear()
     assert [one.stop() for one in both] == [0, 0]
 
 

@@ -17,7 +17,8 @@ from raftfs import Client
 from raftfs.limits import WATCH_HEARTBEAT_S
 from raftfs.models import WatchEvent
 from raftfs.mount.store_client import MountClient
-from tests.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry, wait_until_mounted
+from tests.mount.conftest import SharedDirectory, wait_until_mounted
+from tests.support.clusters import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -164,12 +165,11 @@ def test_mount_stays_current_when_its_watch_is_disconnected(
         (place.here / "new").touch()
         assert (seen / f"{number}").read_text() == "new"
         assert (seen / "new").exists()
-        wait_for_kernel_cache_expiry()
-        assert not (seen / "folder").exists()
+        wait_until("the old name to expire", lambda: not (seen / "folder").exists())
         assert (seen / "moved" / "file").read_text() == f"{number}"
         (place.here / "moved").rename(place.here / "folder")
         (place.here / "new").unlink()
-        wait_for_kernel_cache_expiry()
+        wait_until("the old names to expire", lambda: not ((seen / "new").exists() or (seen / "moved").exists()))
         door.disconnect_watches()
 
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+
+from raftfs import limits
 from tests.system.interfaces.adapters import MOUNTS, Interfaces
 from tests.system.interfaces.model import Model, files_in
 from tests.system.interfaces.operations.base import Operation, offset_in, operation
@@ -42,6 +45,9 @@ class List(Operation):
     def run(self, interfaces: Interfaces, model: Model) -> None:
         found = interfaces[self.via].sizes()
         expected = {path: len(file.content) for path, file in model.files.items()}
+        if found != expected and self.via in MOUNTS:  # a fault may have interrupted its watch
+            time.sleep(limits.MOUNT_STALENESS_S_MAX)
+            found = interfaces[self.via].sizes()
         if found != expected:
             raise Difference("wrong listing", f"found {found}, expected {expected}")
 
