@@ -15,8 +15,10 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.errors import NotFound, RaftfsError, StorageFull
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
+from raftfs.limits import PACK_BYTES_MAX
 
 _FREE_BYTES: Final = 128 * 1024 * 1024
+_WRITTEN_BYTES_MIN: Final = PACK_BYTES_MAX // 3  # with free space, the newest pack is repacked from a quarter on
 _FILE_BYTES: Final = 32_000  # stored in packs, whose space is the hardest to reclaim
 _BATCH_FILES: Final = 16
 _DELETE_BATCH_FILES: Final = 200
@@ -97,7 +99,7 @@ async def _write_until_cluster_is_full(fs: AsyncClient, directory: str) -> list[
             await _write_files(fs, batch)
         except StorageFull:
             # Another fault may have filled the disks for some seconds.
-            if len(names) * _FILE_BYTES < _FREE_BYTES // 16:
+            if len(names) * _FILE_BYTES < _WRITTEN_BYTES_MIN:
                 raise
             return False
         names.extend(batch)
