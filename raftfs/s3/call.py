@@ -49,7 +49,7 @@ class S3GatewaySettings(NamedTuple):
     listeners_max: int = limits.S3_LISTENERS_MAX
     forced_delete_s_max: float = limits.S3_FORCED_DELETE_S_MAX
     uses_tls: bool = False  # set by the server
-    local_read_concurrency: int = limits.LOCAL_READ_CONCURRENCY_DEFAULT  # see ``S3FastPath._is_busy``
+    local_read_concurrency: int = limits.LOCAL_READ_BUSY_READS_DEFAULT  # see ``S3FastPath._is_busy``
 
 
 class S3Call:

@@ -279,7 +279,7 @@ def test_download_outlasts_the_history_of_its_file(site: Site) -> None:
 
 
 def test_only_long_reads_are_local_without_concurrency(site: Site) -> None:
-    with gateway(site.cluster, site.cluster.data_dir("n1"), limits.LOCAL_READ_CONCURRENCY_DEFAULT) as url:
+    with gateway(site.cluster, site.cluster.data_dir("n1"), limits.LOCAL_READ_BUSY_READS_DEFAULT) as url:
         quiet = site._replace(beside=url)
         quiet.repeat_until("concurrency", partial(quiet.get, "/bucket/small"))
         assert quiet.locally("/bucket/large").endswith(LARGE)

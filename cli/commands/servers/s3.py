@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from raftfs.limits import LOCAL_READ_CONCURRENCY_DEFAULT
+from raftfs.limits import LOCAL_READ_BUSY_READS_DEFAULT
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
@@ -79,7 +79,7 @@ def run(
         ),
     ] = _DAY_S,
     node_data_dir: _NodeDataDir = None,
-    local_read_concurrency: _LocalReadConcurrency = LOCAL_READ_CONCURRENCY_DEFAULT,
+    local_read_concurrency: _LocalReadConcurrency = LOCAL_READ_BUSY_READS_DEFAULT,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
