@@ -179,6 +179,7 @@ class KernelCache:
     def note_local_removal(self, node: Inode) -> None:
         """Record that the kernel is dropping an inode's name, because a program has deleted or replaced it."""
         node.kernel_cached_s = min(node.kernel_cached_s, _now_s())
+        node.name_stale_s = min(node.name_stale_s, _now_s())
 
     def note_local_rename(self, node: Inode) -> None:
         """Record that the kernel moves the cached name itself, even if the watch has reported the rename first."""

@@ -268,7 +268,7 @@ class NamespaceHandlers:
     async def _detach_removed_inode(self, node: Inode, path: str) -> None:
         """Detach an inode after a local program has deleted or replaced the file at ``path``. If the inode is open,
         wait for the watch first: the file may have moved earlier, so that the program deleted a different one."""
-        if self._tree.path(node) == path:
+        if self._tree.path(node) in (path, None):  # the watch may have reported it first
             self._view.kernel.note_local_removal(node)
         if node.content is not None:
             await self._view.detach_unless_moved(node, path)

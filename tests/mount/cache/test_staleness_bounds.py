@@ -17,6 +17,7 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import Client, limits
+from raftfs.http.fast_path import FAST_PATH_VARIABLE
 from tests.mount.cache.test_invalidation import WatchProxy
 from tests.mount.conftest import DEAD_MOUNT_ERRNOS, SharedDirectory, wait_until_mounted
 from tests.support.clusters import wait_until
@@ -61,14 +62,14 @@ class ProxiedMount(NamedTuple):
                     return int(pid)
         return None
 
-    def cache(self, file: Path) -> None:
-        """Make the kernel cache a file for long, which it does only once the mount trusts its watch."""
+    def cache(self, file: Path, for_s: float = 0.03) -> None:
+        """Make the kernel cache a file for at least ``for_s``, which it does only once the mount trusts its watch."""
         wait_until("the process that expires names", self.expiry_pid)
-        wait_until("the kernel to cache the file", lambda: self._is_served_by_kernel(file))
+        wait_until("the kernel to cache the file", lambda: self._is_served_by_kernel(file, for_s))
 
-    def _is_served_by_kernel(self, file: Path) -> bool:
+    def _is_served_by_kernel(self, file: Path, after_s: float) -> bool:
         file.stat()
-        time.sleep(0.03)  # longer than any validation
+        time.sleep(after_s)
         with frozen(self.process.pid):
             thread = threading.Thread(target=file.stat)
             thread.start()
@@ -239,8 +240,9 @@ def test_repeated_listing_has_every_new_name(place: SharedDirectory, file: Path)
     assert os.listdir(file.parent) == ["file"]
 
 
-def test_lagging_watch_causes_no_further_requests(place: SharedDirectory, mount: ProxiedMount, file: Path) -> None:
-    """With writers elsewhere, the watch is always behind. A listing and a missing name still need only one HEAD."""
+@pytest.mark.skipif(os.environ.get(FAST_PATH_VARIABLE) == "off", reason="only the fast path confirms a listing")
+def test_listing_is_reused_while_the_watch_lags(place: SharedDirectory, mount: ProxiedMount, file: Path) -> None:
+    """With writers elsewhere, the watch is always behind."""
     os.listdir(file.parent)
     with mount.proxy.holding_watches():
         place.fs.write(f"{place.path}/elsewhere", b"")
@@ -248,7 +250,7 @@ def test_lagging_watch_causes_no_further_requests(place: SharedDirectory, mount:
         assert os.listdir(file.parent) == ["file"]
         assert not (file.parent / "missing").exists()
         sent = bytes(mount.proxy.sent[start:])
-    assert f"/v1/dirs{place.path}/folder".encode() not in sent
+    assert b"limit=" not in sent
 
 
 @pytest.mark.parametrize("change", ["put", pytest.param("append", marks=pytest.mark.deep)])
@@ -294,7 +296,7 @@ def test_killed_mount_exits_while_an_expiry_waits_for_a_lock(place: SharedDirect
     place.fs.write(f"{place.path}/file", b"old")
     with ThreadPoolExecutor(1) as pool, proxied_mount(place.fs, tmp_path) as mount:
         folder = mount.top / place.path[1:]
-        mount.cache(folder / "file")
+        mount.cache(folder / "file", for_s=0.3)  # longer than any grant that ends with the trust
         child = wait_until("the process that expires names", mount.expiry_pid)
         with mount.proxy.holding_requests(b"blocked"):
             blocked = pool.submit((folder / "blocked").mkdir)
