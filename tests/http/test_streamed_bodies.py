@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import math
 import os
 from collections.abc import AsyncIterator
 from contextlib import closing
@@ -14,7 +13,6 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.connections import socket_reader
 from raftfs.http.connections.socket_reader import SocketReader
 from raftfs.limits import (
     BODY_PIECE_BYTES_MAX,
@@ -137,22 +135,23 @@ async def test_long_bodies_of_concurrent_clients_arrive_intact(url: str) -> None
     await asyncio.gather(*(upload(BODY[start:] * 4) for start in range(LARGE_PIECE_BODIES_MAX + 2)))
 
 
-async def test_few_bodies_get_large_pieces(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_few_bodies_get_large_pieces(connection: Connection) -> None:
     def grow(reader: SocketReader) -> int:
         for _ in range(8):
             reader.adapt_piece_size()
         return reader.piece_bytes
 
-    monkeypatch.setattr(socket_reader, "_QUICK_HANDLER_S", math.inf)
-    monkeypatch.setattr(socket_reader, "_readers_with_large_pieces", set())  # other servers may run in this process
+    now_s = 0.0
     transport = cast(asyncio.Transport, connection[1].transport)
-    readers = [SocketReader(transport) for _ in range(LARGE_PIECE_BODIES_MAX)]
-    late = SocketReader(transport)
-    assert {grow(reader) for reader in readers} == {BODY_PIECE_BYTES_MAX}
-    assert grow(late) == BODY_READ_AHEAD_BYTES_MAX
-    readers[0].record_delivery(1500, is_last=False)  # its client has become slow
-    assert grow(late) == BODY_PIECE_BYTES_MAX
-    assert grow(readers[0]) == BODY_READ_AHEAD_BYTES_MAX
+    readers = [SocketReader(transport, lambda: now_s) for _ in range(LARGE_PIECE_BODIES_MAX + 1)]
+    first, last = readers[0], readers[-1]
+    sizes = [grow(reader) for reader in readers]
+    assert (sizes[0], sizes[-1]) == (BODY_PIECE_BYTES_MAX, BODY_READ_AHEAD_BYTES_MAX)
+    first.record_delivery(1500, is_last=False)  # its client has become slow
+    assert grow(last) == BODY_PIECE_BYTES_MAX
+    assert grow(first) == BODY_READ_AHEAD_BYTES_MAX
 
-    monkeypatch.setattr(socket_reader, "_QUICK_HANDLER_S", 0.0)
-    assert grow(late) == WRITE_SLICE_BYTES, "a slow handler must see progress often"
+    now_s += 1.0
+    assert grow(last) == WRITE_SLICE_BYTES, "a slow handler must see progress often"
+    for reader in readers:
+        reader.close()

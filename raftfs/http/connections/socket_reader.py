@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections.abc import Callable
 from typing import Final
 from weakref import WeakSet
 
@@ -23,20 +24,21 @@ class SocketReader:
     """Reads from the socket of a transport that has no TLS. The pieces grow while their handler takes them quickly.
     They stay small if it relays them over a slow link, where each one counts as progress. ``close`` it at the end."""
 
-    def __init__(self, transport: asyncio.Transport) -> None:
+    def __init__(self, transport: asyncio.Transport, clock: Callable[[], float] = time.monotonic) -> None:
         self._transport = transport
+        self._clock = clock
         self.piece_bytes = WRITE_SLICE_BYTES
         self._delivered_s = 0.0
 
     def record_delivery(self, size: int, *, is_last: bool) -> None:
         """Record that the handler has taken a piece, from this reader or from the transport."""
-        self._delivered_s = time.monotonic()
+        self._delivered_s = self._clock()
         if size <= BODY_READ_AHEAD_BYTES_MAX and not is_last:
             _readers_with_large_pieces.discard(self)
 
     def adapt_piece_size(self) -> None:
         """Call this when the handler asks for its next piece."""
-        if time.monotonic() - self._delivered_s < _QUICK_HANDLER_S:
+        if self._clock() - self._delivered_s < _QUICK_HANDLER_S:
             self._grow_pieces()
         else:
             self.piece_bytes = WRITE_SLICE_BYTES
