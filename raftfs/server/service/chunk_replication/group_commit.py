@@ -1,8 +1,8 @@
 """Group commit of new chunks: the chunks of a large body are written as they arrive, and fsynced in groups.
 
 Making many file names durable takes about as long as making one durable, and overlaps with the arrival of more data.
-With a placement table, the leader closes a group explicitly (``chunk.end``), because the group would otherwise wait for
-chunks that went to other members.
+A group collects chunks only while the previous one is being synced. Older releases wait for a full group, so with a
+placement table the leader closes groups explicitly (``chunk.end``): their other chunks may go to other members.
 
 The small chunks of concurrent writers are batched too, but only while the disk is busy, so a single writer never waits.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs import limits
@@ -37,11 +38,13 @@ class _QueuedChunk(NamedTuple):
 
 
 class GroupCommit:
-    """Groups chunks for fsync. A group closes at GROUP_CHUNKS_MAX chunks, after GROUP_S_MAX, or on ``close_group``."""
+    """Groups chunks for fsync. A group closes when the previous one is synced, at GROUP_CHUNKS_MAX chunks, after
+    GROUP_S_MAX, or on ``close_group``."""
 
     def __init__(self, store: ChunkStore, workers: WorkerPool, background: BackgroundTasks) -> None:
         self._store, self._workers, self._background = store, workers, background
         self._open_group: _FsyncGroup | None = None
+        self._last_fsync: asyncio.Task[None] | None = None  # of the newest group
         self._queue: list[_QueuedChunk] = []  # small chunks that wait for the next batch
         self._running_batches = 0
 
@@ -131,6 +134,12 @@ class GroupCommit:
         group = _FsyncGroup()
         group.fsync_task = self._background.spawn(self._fsync_when_closed(group), "sync of a group of chunks")
         group.fsync_task.add_done_callback(lambda _: self._discard_unsynced_files(group))
+        # An idle disk must not wait for more chunks, or it would have to catch up after the last one.
+        if self._last_fsync is None:
+            group.closed.set()
+        else:
+            self._last_fsync.add_done_callback(lambda _: group.closed.set())
+        self._last_fsync = group.fsync_task
         return group
 
     def close_group(self) -> None:
@@ -139,12 +148,11 @@ class GroupCommit:
             self._open_group = None
 
     async def _fsync_when_closed(self, group: _FsyncGroup) -> None:
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(limits.GROUP_S_MAX):
                 await group.closed.wait()
-        except TimeoutError:
-            if self._open_group is group:
-                self._open_group = None
+        if self._open_group is group:
+            self._open_group = None
         await asyncio.wait(group.writes)
         group.store_owns_files = True
         await self._workers.run(

@@ -42,6 +42,22 @@ async def test_group_is_durable_before_any_put_returns(tmp_path: Path) -> None:
     await workers.close()
 
 
+async def test_idle_disk_does_not_wait_for_further_chunks(tmp_path: Path) -> None:
+    synced: list[str] = []
+    workers, background = WorkerPool(1, "test"), BackgroundTasks()
+    groups = GroupCommit(ChunkStore(tmp_path / "chunks"), workers, background)
+    puts = []
+    with fsync.simulated(WatchedKernel(lambda what, _: synced.append(what))):
+        for data in b"first", b"second":
+            puts.append(asyncio.create_task(groups.put_with_shared_fsync(hash_chunk(data), data, verified=False)))
+            for _ in range(5):  # let its group start
+                await asyncio.sleep(0)
+        await asyncio.gather(*puts)
+    assert synced == ["data", "directory", "data", "directory"]
+    await background.close()
+    await workers.close()
+
+
 async def test_rejected_chunk_does_not_affect_its_group(tmp_path: Path) -> None:
     workers, background = WorkerPool(4, "test"), BackgroundTasks()
     store = ChunkStore(tmp_path / "chunks")
