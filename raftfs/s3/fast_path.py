@@ -84,12 +84,17 @@ class S3FastPath:
         # An older node would not check the key at the barrier.
         local_reads = self._local_reads if self._keys.nodes_check_tokens else None
         get = _PendingGet(self, call, request, client, path, signer.secret, local_reads)
-        if not get.try_start(prefers_local=local_reads is not None and self._is_busy(get.sent_s)):
+        if not get.try_start(prefers_local=local_reads is not None and self._prefers_local(local_reads, get.sent_s)):
             return None
         if not self._keys.nodes_check_tokens:
             get.secret_read = self._keys.start_secret_read(signer.access_key)
         self.slow_call_timer.add(call, get.sent_s)
         return get.continuation
+
+    def _prefers_local(self, local_reads: LocalReads, now_s: float) -> bool:
+        if self._busy_reads_min == 1:  # the operator wants all reads to be local
+            return True
+        return now_s >= local_reads.prefers_leader_until_s and self._is_busy(now_s)
 
     def _is_busy(self, now_s: float) -> bool:
         """Return True if reads have recently been concurrent enough to share barriers. A barrier costs more than a

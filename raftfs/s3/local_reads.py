@@ -28,6 +28,7 @@ from raftfs.net.local_reads import (
     ReplicaReader,
     ReplicaUnusable,
 )
+from raftfs.workers import worker_count
 
 log = logging.getLogger(__name__)
 
@@ -68,6 +69,8 @@ class LocalReads:
         self._member_url: str | None = None
         self._served_s = -math.inf  # when the database was last used
         self._paused_until_s = -math.inf
+        self._changed_batches = 0  # in a row that found a new state
+        self.prefers_leader_until_s = -math.inf  # for short reads; see ``_track_changes``
         self._problem: ReplicaUnusable | None = None  # the reason for the pause, until a batch succeeds
         self._next_warning_s = -math.inf
         self._has_warned = False  # since the last success
@@ -119,6 +122,7 @@ class LocalReads:
                 batch, keys = self._take_batch()
                 try:
                     url = self._member_url or await self._find_member_url()
+                    known_state = self._replica.barrier_query()
                     self._replica.serve(await self._request_barrier(url, keys), batch)
                 except ReplicaUnusable as problem:
                     self._pause(problem, batch)
@@ -128,6 +132,7 @@ class LocalReads:
                     self._pause(ReplicaUnusable("state", repr(error)), batch)
                 else:
                     self._record_success()
+                    self._track_changes(has_changed=self._replica.barrier_query() != known_state)
         finally:
             self._server = None
             self._served_s = self._loop.time()
@@ -180,6 +185,13 @@ class LocalReads:
         if self._has_warned:
             log.info("local reads have resumed")
             self._has_warned = False
+
+    def _track_changes(self, *, has_changed: bool) -> None:
+        """Each change empties SQLite's cache, and makes a follower apply entries early. That costs more CPU time than
+        short local reads save, and pays only if there are cores for several workers."""
+        self._changed_batches = self._changed_batches + 1 if has_changed else 0
+        if self._changed_batches >= limits.LOCAL_READ_CHANGED_BATCHES_MAX and worker_count() == 1:
+            self.prefers_leader_until_s = self._loop.time() + limits.LOCAL_READ_PAUSE_S
 
     def on_response(self, read: _Read, response: LocalResponse) -> None:
         if response.stream is not None and response.entry is not None:
