@@ -114,8 +114,7 @@ class Inode:
     )  # fmt: skip
 
     def __init__(self, node_id: int, parent: Inode | None, name: str, observed: EntryAtRevision) -> None:
-        # The kernel's ID for this inode; never reused.
-        self.node_id = node_id
+        self.node_id = node_id  # the kernel's ID for this inode; never reused
         # ``parent.children[name]`` is this inode, except while a rename over it is being completed. ``parent`` is None
         # for the mounted directory, and for a deleted or replaced file, which programs may still use.
         self.parent, self.name = parent, name
