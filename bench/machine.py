@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import errno
+import mmap
 import os
 import platform
 import re
 import statistics
 import time
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import date
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 from bench.results import Machine
+
+_PROBE_FILES: Final = 3
+_PROBE_BLOCKS: Final = 16
+_PROBE_BLOCK_BYTES: Final = 4 * 1024 * 1024
 
 
 def describe(directory: Path) -> Machine:
@@ -25,6 +34,7 @@ def describe(directory: Path) -> Machine:
         python=platform.python_version(),
         fsync_ms=_fsync_ms(directory),
         load_average=os.getloadavg()[0],
+        write_mb_per_s=_write_mb_per_s(directory),
     )
 
 
@@ -38,6 +48,30 @@ def _fsync_ms(directory: Path) -> float:
             os.fdatasync(file.fileno())
             latencies_s.append(time.perf_counter() - started)
     return statistics.median(latencies_s) * 1000
+
+
+def _write_mb_per_s(directory: Path) -> float | None:
+    """Return the throughput of writing three large files at once, as three replicas on one disk do. Return None if the
+    file system has no direct I/O."""
+    with mmap.mmap(-1, _PROBE_BLOCK_BYTES) as block, ThreadPoolExecutor(_PROBE_FILES) as pool:
+        block.write(os.urandom(_PROBE_BLOCK_BYTES))
+        paths = [directory / f"write-probe{number}" for number in range(_PROBE_FILES)]
+        started = time.perf_counter()
+        try:
+            written_bytes = sum(pool.map(partial(_write_directly, block), paths))
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            return None
+        return written_bytes / 1e6 / (time.perf_counter() - started)
+
+
+def _write_directly(block: mmap.mmap, path: Path) -> int:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DIRECT, 0o600)
+    with open(descriptor, "wb", buffering=0) as file:
+        written_bytes = sum(file.write(block) for _ in range(_PROBE_BLOCKS))
+        os.fdatasync(descriptor)
+    return written_bytes
 
 
 def cpu_time_s(pids: Iterable[int]) -> float:

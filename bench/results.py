@@ -20,6 +20,7 @@ class Machine(msgspec.Struct):
     python: str
     fsync_ms: float
     load_average: float
+    write_mb_per_s: float | None = None
 
 
 class Sample(msgspec.Struct, omit_defaults=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Sequence
 
-from bench.results import RAFTFS, Result, Row
+from bench.results import RAFTFS, Machine, Result, Row
 
 
 def render(result: Result) -> str:
@@ -44,12 +44,19 @@ def render_machine(results: Sequence[Result]) -> str:
         "Date": [one.date for one in machines],
         "CPU": [f"{one.cores} cores, {one.cpu}" for one in machines],
         "Memory": [f"{one.memory_gib} GiB" for one in machines],
-        "Disk": [f"{number(statistics.median(one.fsync_ms for one in machines))} ms to append and fsync 4 KiB"],
+        "Disk": _describe_disk(machines),
         "System": [f"Linux {one.linux}, Python {one.python}" for one in machines],
         "Other programs": [f"{name} {version}" for result in results for name, version in result.versions.items()],
     }
     rows = [[name, "; ".join(dict.fromkeys(values))] for name, values in facts.items() if values]
     return table(["item", "value"], rows)
+
+
+def _describe_disk(machines: Sequence[Machine]) -> list[str]:
+    facts = [f"{number(statistics.median(one.fsync_ms for one in machines))} ms to append and fsync 4 KiB"]
+    if rates := [one.write_mb_per_s for one in machines if one.write_mb_per_s]:
+        facts.append(f"{number(statistics.median(rates))} MB/s in total for three concurrent writers with direct I/O")
+    return facts
 
 
 def _values_table(result: Result) -> str:

@@ -116,7 +116,9 @@ class _Programs:
         git = ["git", f"--git-dir={self._local / system}.git", f"--work-tree={directory / 'tree'}"]
         processes.output([*git, "init", "--quiet"])
         processes.output([*git, "add", "."])
-        self._run.record("`git status` of them", "s", system, Sample(_time_command(*git, "status", "--short")))
+        status = [*git, "status", "--short"]
+        self._run.record("`git status` of them", "s", system, Sample(_time_command(*status)))
+        self._run.record("Repeated `git status`", "s", system, Sample(_time_repeatedly(*status)))
         started = time.perf_counter()
         with (directory / "large").open("wb") as file:
             for start in range(0, len(self._large), MIB):
@@ -129,8 +131,7 @@ class _Programs:
         command = ["find", mount_point / self._name / "tree", "-type", "f", "-size", "+0"]
         found = processes.output(command).splitlines()
         verify(len(found) == self._run.options.tree_files, "find missed files")
-        seconds = statistics.median(_time_command(*command) for _ in range(_REPETITIONS))
-        self._run.record("Repeated `find` of them", "s", system, Sample(seconds))
+        self._run.record("Repeated `find` of the small files", "s", system, Sample(_time_repeatedly(*command)))
 
     def import_package(self, system: str, mount_point: Path) -> None:
         for workload in ("`import sympy`", "Repeated `import sympy`"):
@@ -191,6 +192,10 @@ class _Programs:
             access(shuffled.pop())
             count += 1
         self._run.record(workload, "/s", system, Sample(count / (time.perf_counter() - started)))
+
+
+def _time_repeatedly(*command: object) -> float:
+    return statistics.median(_time_command(*command) for _ in range(_REPETITIONS))
 
 
 def _time_command(*command: object) -> float:
