@@ -120,7 +120,8 @@ check-types:
 	@$(BIN)/mypy -p raftfs -p raftfs_cli
 
 # The code for other systems: all of it for macOS, and what clients need for Windows.
-NOT_ON_WINDOWS := %/__init__.py %/__main__.py %/leases.py %/mount.py %/serving.py %/systemd.py %/standalone.py
+NOT_ON_WINDOWS := %/__init__.py %/__main__.py %/leases.py %/mount.py %/serving.py %/systemd.py %/standalone.py \
+	%/supervisor.py
 WINDOWS := -p raftfs.client -p raftfs.fsspec -p raftfs.outgoing -m raftfs.net.sockets -m raftfs.disk.portability \
 	$(subst /,.,$(patsubst cli/%.py,-m raftfs_cli.%,$(filter-out $(NOT_ON_WINDOWS),$(shell find cli -name '*.py'))))
 
