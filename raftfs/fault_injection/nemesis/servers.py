@@ -38,6 +38,7 @@ _FULL_DISK_GRACE_S: Final = 3.0
 _LOG_TAIL_LINES: Final = 25
 _SPARE_CHANCE: Final = 0.03
 _WORKER_PROBLEM: Final = re.compile(r"worker \d+ \(pid (?P<pid>\d+)\) (exited|was killed)|internal error|is corrupt")
+_FROZEN_WORKER: Final = re.compile(r"worker \d+ \(pid (\d+)\) does not respond")
 
 NODE_OPTIONS: Final[dict[str, Any]] = {
     "insecure": True,
@@ -164,13 +165,18 @@ class ServerProcesses:
         self._killed_workers.add(worker.pid)
         worker.send(signal.SIGKILL)
 
-    def find_worker_problems(self) -> list[str]:
-        """Return the log lines about workers that failed by themselves, which their supervisors otherwise hide."""
+    def find_worker_problems(self, *, disks_hang: bool) -> list[str]:
+        """Return the log lines about workers that failed by themselves, which their supervisors otherwise hide. If
+        ``disks_hang``, a gateway's worker may freeze in a local read, and its supervisor then replaces it."""
         problems = []
         for name in self._processes.keys() - self.peers.keys():
-            for line in self.log_path(name).read_text(encoding="utf-8", errors="replace").splitlines():
+            text = self.log_path(name).read_text(encoding="utf-8", errors="replace")
+            expected = set(self._killed_workers)
+            if disks_hang and name in self.gateways:
+                expected.update(map(int, _FROZEN_WORKER.findall(text)))
+            for line in text.splitlines():
                 found = _WORKER_PROBLEM.search(line)
-                if found and int(found["pid"] or 0) not in self._killed_workers:
+                if found and int(found["pid"] or 0) not in expected:
                     problems.append(f"{name} logged: {line}")
         return problems
 

@@ -57,6 +57,9 @@ class Report:
 class FaultTrial(ABC):
     """One fault injection run. Subclasses define the faults, and may override how the servers start."""
 
+    disks_hang = False
+    """True if the faults make file operations on a node's disk block."""
+
     def __init__(self, report: Report, servers: ServerProcesses, workload: Workload) -> None:
         self.report, self.servers, self.workload = report, servers, workload
         self.observer = ClusterObserver(servers)
@@ -150,7 +153,7 @@ class FaultTrial(ABC):
     def add_results_to_report(self) -> None:
         report, results = self.report, self.workload.results
         report.complaints += [*self.observer.violations, *self.servers.crashes, *results.anomalies]
-        report.complaints += self.servers.find_worker_problems()
+        report.complaints += self.servers.find_worker_problems(disks_hang=self.disks_hang)
         report.snapshots = len(self.servers.grep_node_logs("installing the snapshot"))
         report.local_reads = dict(sorted((+self._local_reads.totals).items()))
         report.outcomes, report.answers = dict(results.outcomes), dict(sorted(results.responses.items()))

@@ -115,6 +115,8 @@ async def _run_trial(options: PowerCutOptions, servers: ServerProcesses, disks: 
 
 
 class _PowerCutTrial(FaultTrial):
+    disks_hang = True
+
     def __init__(self, options: PowerCutOptions, servers: ServerProcesses, disks: dict[str, PowerCutDisk]) -> None:
         super().__init__(Report(options.seed, 0, len(NODES)), servers, Workload(servers, options.seed, options.clients))
         self._options, self._disks = options, disks
