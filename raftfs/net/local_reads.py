@@ -1,4 +1,4 @@
-"""What a gateway and the reader of a node's files exchange for local reads (docs/design/local-reads.md). It is here
+"""The interface between a gateway and the reader of a node's files (docs/design/local-reads.md). It is here
 because clients do not import the server."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the worker processes of one frontend or gateway share: the port, budgets, rate limits and metric counters.
+"""State that the workers of one frontend or gateway share: the port, budgets, rate limits and metric counters.
 
 The command line forks the workers (``cli/process/supervisor.py``). In any other process, ``current_worker`` is None and
 every budget is whole. Nothing here may take a lock, because a worker can freeze or be killed at any instruction. Start

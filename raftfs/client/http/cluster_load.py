@@ -13,7 +13,7 @@ from raftfs.net.overload import AdaptiveTimeout
 
 
 class ClusterLoad:
-    """What a client's recent responses say about the load. Times are ``time.monotonic``."""
+    """The load of the cluster, as inferred from recent responses. Times are ``time.monotonic``."""
 
     def __init__(self) -> None:
         self._latency = AdaptiveTimeout(time.monotonic)

@@ -100,7 +100,7 @@ class CacheDirectory:
         directory = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
             status = os.fstat(directory)
-            # Whoever can write here can forge checksums, and whoever can read here needs no token.
+            # Write access would allow forged checksums, and read access would bypass the token.
             if status.st_uid != os.geteuid() or status.st_mode & 0o077:
                 raise PermissionError(errno.EACCES, "it must belong to the mounting user, and have mode 0700")
             yield directory
