@@ -134,7 +134,8 @@ class Forwarder:
         if isinstance(response, BufferedResponse) and _is_relayed_whole(request, response):
             return Response(response.body, status=response.status, headers=end_to_end_headers(response))
         size = response.content_length
-        if request.is_head or response.status == 304 or (size is not None and size <= limits.INLINE_BYTES_MAX):
+        has_body = not request.is_head and response.status not in (204, 304)
+        if not has_body or (size is not None and size <= limits.INLINE_BYTES_MAX):
             try:
                 return await buffer_response(request, response)
             except aiohttp.ClientPayloadError as error:

@@ -25,6 +25,17 @@ async def put(http: aiohttp.ClientSession, url: str, name: str, data: bytes = b"
         return response.status
 
 
+async def test_response_without_content_ends_with_its_head(url: str) -> None:
+    host = url.removeprefix("http://")
+    reader, writer = await asyncio.open_connection(*host.split(":"))
+    for target, connection in (("/v1/local-reads/heartbeat", "keep-alive"), ("/livez", "close")):
+        writer.write(f"GET {target} HTTP/1.1\r\nHost: {host}\r\nConnection: {connection}\r\n\r\n".encode())
+    first, _, second = (await reader.read()).partition(b"\r\n\r\n")
+    writer.close()
+    assert first.startswith(b"HTTP/1.1 204")
+    assert second.startswith(b"HTTP/1.1 200")
+
+
 async def test_file_operations_work_through_a_frontend(url: str, http: aiohttp.ClientSession) -> None:
     data = os.urandom(3_000_000)
     assert await put(http, url, "big", data, Content_Type="image/png", Raftfs_Meta_a="b%20c") == 201
