@@ -49,10 +49,17 @@ class S3FastPath:
     """The fast path for GetObject and HeadObject requests whose access key and bucket settings are cached."""
 
     def __init__(
-        self, keys: AccessKeyCache, buckets: BucketSettingsCache, settings: S3GatewaySettings, slow_path: SlowPath,
+        self,
+        keys: AccessKeyCache,
+        buckets: BucketSettingsCache,
+        settings: S3GatewaySettings,
+        slow_path: SlowPath,
         local_reads: LocalReads | None,
-    ) -> None:  # fmt: skip
-        self._keys, self.bucket_cache, self._domains, self.slow_path = keys, buckets, settings.domains, slow_path
+    ) -> None:
+        self._keys = keys
+        self.bucket_cache = buckets
+        self._domains = settings.domains
+        self.slow_path = slow_path
         self._local_reads = local_reads
         self._busy_reads_min = settings.local_read_concurrency
         self._busy_until_s = -math.inf  # in event loop time
@@ -84,7 +91,8 @@ class S3FastPath:
         # An older node would not check the key at the barrier.
         local_reads = self._local_reads if self._keys.nodes_check_tokens else None
         get = _PendingGet(self, call, request, client, path, signer.secret, local_reads)
-        if not get.try_start(prefers_local=local_reads is not None and self._prefers_local(local_reads, get.sent_s)):
+        prefers_local = local_reads is not None and self._prefers_local(local_reads, get.sent_s)
+        if not get.try_start(prefers_local=prefers_local):
             return None
         if not self._keys.nodes_check_tokens:
             get.secret_read = self._keys.start_secret_read(signer.access_key)
@@ -126,14 +134,30 @@ class _PendingGet:
     """A fast-path GET or HEAD that is waiting for a local read or for the leader's response."""
 
     __slots__ = (
-        "_call", "_client", "_fast_path", "_local_reads", "_part", "_path", "_range_header", "_request", "_secret",
-        "continuation", "secret_read", "sent_s",
-    )  # fmt: skip
+        "_call",
+        "_client",
+        "_fast_path",
+        "_local_reads",
+        "_part",
+        "_path",
+        "_range_header",
+        "_request",
+        "_secret",
+        "continuation",
+        "secret_read",
+        "sent_s",
+    )
 
     def __init__(
-        self, fast_path: S3FastPath, call: FastPathCall, request: S3Request, client: GatewayClient, path: str,
-        secret: str, local_reads: LocalReads | None,
-    ) -> None:  # fmt: skip
+        self,
+        fast_path: S3FastPath,
+        call: FastPathCall,
+        request: S3Request,
+        client: GatewayClient,
+        path: str,
+        secret: str,
+        local_reads: LocalReads | None,
+    ) -> None:
         self._fast_path = fast_path
         self._call = call
         self._request = request
