@@ -59,6 +59,7 @@ class Since:
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names
     FILE_IDENTITY: Final = 6
+    FORGET_IF_ABSENT: Final = 6
     IMPORTS: Final = 6  # of another cluster's configuration; also counters that skip its numbers
     IMPORTED_VERSIONS: Final = 6  # with their original times, at any position in a history
     KEPT_VERSIONS: Final = 6  # also history policies, and quotas that count kept versions

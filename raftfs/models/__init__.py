@@ -1154,6 +1154,7 @@ class ForgetRequest(_Request):
     - ``revisions``: the revisions of the versions and deletion records to delete.
     - ``version_ids``: further versions and delete markers to delete, by their IDs. Unknown IDs are ignored.
     - ``if_match``: the revision that the current file must have.
+    - ``if_absent``: if true, nothing must exist at ``path``. Requires data format 6.
     - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
       read-only. Requires ``admin:/``.
     - ``bypass_governance``: permits deleting versions that are retained in governance mode. Requires the admin role for
@@ -1166,6 +1167,7 @@ class ForgetRequest(_Request):
     as_replicator: bool | None = None
     bypass_governance: bool | None = None
     version_ids: list[_VersionId] | None = Field(default=None, max_length=limits.TRANSACTION_OPERATIONS_MAX)
+    if_absent: bool | None = None
 
     @model_validator(mode="after")
     def _check_selection(self) -> Self:

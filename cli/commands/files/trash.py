@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from raftfs import limits
-from raftfs.errors import ObjectLocked
+from raftfs.errors import ObjectLocked, PreconditionFailed
 from raftfs.revisions import StoreRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
@@ -65,8 +65,7 @@ def empty(
     """Permanently delete the deleted files below a directory, with all their versions. This cannot be undone.
 
     Scripts must pass --yes. Exits with code 1 if object lock retains a file. Snapshots keep their files, and deleted
-    directories stay listed, without their files, until they expire. Do not restore files while this runs: a file that
-    is restored at the moment of its deletion can be lost.
+    directories stay listed, without their files, until they expire. Requires data format 6.
     """
     if not path:  # an unset shell variable must not select all files
         raise typer.BadParameter("the path must not be empty; for all deleted files, use /")
@@ -128,9 +127,12 @@ async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClie
         revisions = await _revisions_to_delete(client, path, files[path])
         try:
             for start in range(0, len(revisions), limits.TRANSACTION_OPERATIONS_MAX):
-                forgotten = await client.forget(path, revisions[start : start + limits.TRANSACTION_OPERATIONS_MAX])
+                batch = revisions[start : start + limits.TRANSACTION_OPERATIONS_MAX]
+                forgotten = await client.forget(path, batch, if_absent=True)
                 if forgotten.detail:
                     done.retained[path] = forgotten.detail
+        except PreconditionFailed:
+            pass  # the file was restored meanwhile, so it is no longer in the trash
         except ObjectLocked as error:
             done.locked[path] = error.detail
         else:
@@ -149,7 +151,6 @@ async def _revisions_to_delete(client: AsyncClient, path: str, deleted_at: Store
     while True:
         page = await client.history(path, limit=limits.PAGE_ENTRIES_MAX, before=before)
         for version in page.versions:
-            # A restored file can have the revision that it had before, so deleting that would delete the live file.
             if version.until is None or version.until > deleted_at:
                 return []
             if version.type != "directory":

@@ -158,6 +158,7 @@ class HistoryMixin(FileOperationsMixin):
         *,
         version_ids: str | Iterable[str] = (),
         if_match: FileRevision | None = None,
+        if_absent: bool = False,
         as_replicator: bool = False,
         bypass_governance: bool = False,
         lease: HeldLease | None = None,
@@ -170,6 +171,8 @@ class HistoryMixin(FileOperationsMixin):
           ignored.
         - ``version_ids``: further versions and delete markers, by their S3 version IDs. Unknown IDs are ignored.
         - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
+        - ``if_absent``: proceed only if nothing exists at ``path``; otherwise raise PreconditionFailed. A restored file
+          can have its earlier revision, so use this to delete the versions of a deleted file. Requires data format 6.
         - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
           ``admin:/``.
         - ``bypass_governance``: also delete versions that object lock retains in governance mode. If there are any,
@@ -183,9 +186,14 @@ class HistoryMixin(FileOperationsMixin):
         revision_list = [revisions] if isinstance(revisions, int) else list(revisions)
         id_list = [version_ids] if isinstance(version_ids, str) else list(version_ids)
         body = build_model(
-            ForgetRequest, path=paths.normalize(path), revisions=revision_list, if_match=if_match,
-            as_replicator=as_replicator or None, version_ids=id_list or None,
-        )  # fmt: skip
+            ForgetRequest,
+            path=paths.normalize(path),
+            revisions=revision_list,
+            version_ids=id_list or None,
+            if_match=if_match,
+            if_absent=if_absent or None,
+            as_replicator=as_replicator or None,
+        )
         claim = condition_headers(None, lease=lease)
         try:
             return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)

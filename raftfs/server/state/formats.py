@@ -188,6 +188,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
         "bypass_governance": Since.OBJECT_LOCK,
         "version_ids": Since.VERSION_IDS,
         "gaps": Since.BOUNDED_STEPS,
+        "if_absent": Since.FORGET_IF_ABSENT,
     },
 }
 """For each command, maps the fields that were added later to the format that added them."""

@@ -11,7 +11,9 @@ from typing import Any
 import pytest
 import typer
 
+from raftfs import AsyncClient
 from raftfs.testing import LocalCluster
+from raftfs_cli.commands.files import trash
 from raftfs_cli.main import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
@@ -149,6 +151,21 @@ def test_trash_empty_deletes_only_deleted_files_below_the_path(cli: _Cli, raftfs
     assert len(cli.json("history list /empty/live")["versions"]) == 2
     assert cli.json("trash empty /empty --yes")["deleted"] == []
     cli.text("trash restore /empty-not/a")
+
+
+async def test_trash_empty_spares_a_file_that_is_restored_at_the_last_moment(cluster: LocalCluster) -> None:
+    class RacingClient(AsyncClient):
+        async def forget(self, path: Any, *args: Any, **kwargs: Any) -> Any:
+            await self.undelete(path)
+            return await super().forget(path, *args, **kwargs)
+
+    async with RacingClient(cluster.url) as client:
+        await client.write("/race/a", b"only copy", parents=True)
+        await client.remove("/race/a")
+        found = await trash._find_deleted_files("/race", client)
+        assert [*found] == ["/race/a"]
+        assert (await trash._delete_permanently(found, client)).deleted == []
+        assert await client.read("/race/a") == b"only copy"
 
 
 def test_trash_empty_reports_what_stays(cli: _Cli, raftfs: Raftfs) -> None:

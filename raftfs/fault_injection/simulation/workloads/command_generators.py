@@ -412,6 +412,7 @@ def _forget(s: CommandSource) -> c.Forget:
         path = s.file_with_versions()
         ids = [s.version_id(path) for _ in range(s.pick(1, 1, 3))]
         command = c.Forget(path, [], bypass_governance=s.pick(False, True), version_ids=ids)
+        command = replace(command, if_absent=not s.often())
         gaps = s.reader.run_query(find_history_gaps, command)
         return replace(command, gaps=gaps or [(0, 0)])  # most histories are too short for more than an empty gap
     revisions = s.history(path := s.file())

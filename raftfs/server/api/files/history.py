@@ -174,6 +174,7 @@ class HistoryRoutes(RouteGroup):
             as_replicator=bool(body.as_replicator),
             bypass_governance=bool(body.bypass_governance),
             version_ids=body.version_ids or [],
+            if_absent=bool(body.if_absent),
         )
         self.service.proposer.require_leader()
         self.service.access.authorize(command)

@@ -89,6 +89,8 @@ class VersionForgetter:
         resolved = self._resolve(path)
         if command.if_match is not None:
             require_revision_matches(path, resolved and resolved.present, command.if_match)
+        if command.if_absent and resolved is not None and resolved.present is not None:
+            raise Rejected(Code.PRECONDITION_FAILED, f"{path} exists")
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
         bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
         past = PathHistory(self._db, self._meta.revision)

@@ -194,6 +194,18 @@ def test_invalid_forget_commands_are_rejected(driver: Driver) -> None:
     assert forget(driver, "/d/f", -1, 0, 2**62) is Code.OK, "there is no such revision"
 
 
+def test_if_absent_spares_a_file_that_was_restored_with_its_revision(driver: Driver) -> None:
+    written = driver.put("/f", b"only copy").revision
+    removed = driver.do(Remove("/f")).revision
+    driver.do(Forget("/f", [removed]))
+    assert driver.stat("/f").revision == written
+    driver.assert_rejected(Forget("/f", [written], if_absent=True), Code.PRECONDITION_FAILED)
+    assert driver.read("/f") == b"only copy"
+
+    driver.do(Remove("/f"))
+    assert [one.revision for one in driver.do(Forget("/f", [written], if_absent=True)).operations] == [written]
+
+
 def test_forgetting_a_removal_does_not_replace_a_conflicting_entry(driver: Driver) -> None:
     """A removed file is not restored if its path is now a directory, or an ancestor is now a file."""
     for old, new in (("/a", "/a/b"), ("/c/d", "/c")):

@@ -163,6 +163,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
         parents=st.booleans(),
     ),
     st.builds(Forget, paths_or_root, st.lists(st.integers(0, 30), min_size=1, max_size=3), if_match=revisions),
+    st.builds(Forget, paths, st.lists(st.integers(0, 30), min_size=1, max_size=3), if_absent=st.just(True)),
     st.builds(SnapshotCreate, snapshots, revisions, st.one_of(st.none(), st.integers(1, 5_000))),
     st.builds(SnapshotDelete, snapshots),
     st.builds(SetQuota, paths_or_root, st.sampled_from([None, 0, 1, 3]), st.sampled_from([None, 0, 5, 200])),

@@ -56,6 +56,8 @@ def forget(model: Model, command: Forget) -> Expected:
         raise ModelRejection(Code.IS_A_DIRECTORY)
     present, items, before = model.tree.get(names), model.history_of(names), model.revision
     model.check_match(present, command.if_match)
+    if command.if_absent and present is not None:
+        raise ModelRejection(Code.PRECONDITION_FAILED)
     requested = {one.revision: one for one in items if one.revision in command.revisions}
     result = Expected(Code.OK, before)
     if _affects_current(model, names, present, items, requested):
