@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,7 +10,7 @@ from pathlib import Path
 
 from raftfs.client import connections
 from raftfs.client.connections import Connection, SavedConnections
-from raftfs.disk.private_files import open_private
+from raftfs.disk.private_files import open_private, replace_private
 from raftfs.errors import ConfigError
 
 
@@ -55,15 +54,10 @@ def save_automatically(connection: Connection) -> bool:
 
 
 def _replace_file(path: Path, text: str) -> None:
-    temporary = path.with_suffix(f".{os.getpid()}")
     try:
-        with open_private(temporary, "wb") as stream:
-            stream.write(text.encode())
-        temporary.replace(path)
+        replace_private(path, text.encode())
     except UnicodeEncodeError:
         raise ConfigError("cannot save a connection with a file name that is not UTF-8") from None
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def _to_toml(saved: SavedConnections) -> str:

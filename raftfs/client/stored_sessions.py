@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
 from raftfs.client import environment
-from raftfs.disk.private_files import open_private
+from raftfs.disk.private_files import replace_private
 from raftfs.errors import ConfigError
 from raftfs.net.tokens import digest_of
 
@@ -53,13 +52,7 @@ def save(session: StoredSession) -> None:
     try:
         file = _file(session)
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        temporary = file.with_suffix(f".{os.getpid()}")
-        try:
-            with open_private(temporary, "wb") as stream:
-                stream.write(json.dumps(session._asdict()).encode())
-            temporary.replace(file)
-        finally:
-            temporary.unlink(missing_ok=True)
+        replace_private(file, json.dumps(session._asdict()).encode())
     except (OSError, RuntimeError) as error:
         raise ConfigError(f"cannot save the session: {error}; set XDG_CONFIG_HOME to a writable directory") from error
 

@@ -122,6 +122,12 @@ def sync_data(fd: int, name: str | Path) -> None:
         exit_on_failure(name, error)
 
 
+def sync_disposable(fd: int) -> None:
+    """Make a client's temporary file durable, on any system. Raise OSError if that fails: the caller must then delete
+    the file."""
+    os.fsync(fd)
+
+
 def sync_directory(path: Path) -> None:
     """Make the entries of a directory durable. Terminate the process if that fails."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final, Literal
 
-from raftfs.disk import portability
+from raftfs.disk import fsync, portability
 
 _MODE: Final = 0o600
 
@@ -25,6 +25,19 @@ def open_private(path: Path, mode: Literal["ab", "wb", "xb", "w+b"]) -> BinaryIO
         return descriptor
 
     return open(path, mode, opener=opener)
+
+
+def replace_private(path: Path, data: bytes) -> None:
+    """Replace a small file atomically: after a power failure, it has the old or the new data. May raise OSError."""
+    temporary = path.with_suffix(f".{os.getpid()}")
+    try:
+        with open_private(temporary, "wb") as stream:
+            stream.write(data)
+            stream.flush()
+            fsync.sync_disposable(stream.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
 
 
 def remove_world_access(path: Path) -> None:
