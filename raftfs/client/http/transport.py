@@ -236,7 +236,8 @@ class Transport:
             return await attempt(headers)
         if keeper.is_due:
             self.get_session()  # raises RuntimeError if the client is closed
-            await _sign_in_for(request, keeper.refresh(self.fetch_without_session, deadline.left_s(loop.time())))
+            fetch = partial(self.fetch_without_session, contact=self._track_first_contact(request, loop.time()))
+            await _sign_in_for(request, keeper.refresh(fetch, deadline.left_s(loop.time())))
         token = keeper.token
         was_sent = request.pending is not None and not request.pending.is_claimed  # maybe with an older token
         try:
@@ -274,10 +275,10 @@ class Transport:
             raise AttemptFailure(Unavailable(f"the session would be sent unencrypted to {url}"), _NOT_SENT)
         return {**headers, "Authorization": f"Bearer {token}"}
 
-    async def fetch_without_session(self, request: Request) -> bytes:
+    async def fetch_without_session(self, request: Request, contact: first_contact.FirstContact | None = None) -> bytes:
         """Send one of the keeper's requests. It gets a transport of its own, because a subclass may hold back requests
-        until another one succeeds, which in turn waits for the keeper."""
-        plain = Transport(self.options)
+        until another one succeeds, which in turn waits for the keeper. ``contact`` belongs to the call that waits."""
+        plain = _KeeperTransport(self.options, contact)
         plain.failover.endpoint = self.failover.endpoint
         try:
             return await plain.send(request, read_response)
@@ -532,6 +533,17 @@ class Transport:
         if loop is not asyncio._get_running_loop():
             with contextlib.suppress(TimeoutError):
                 closing.result(limits.CLIENT_LET_GO_S_MAX)
+
+
+class _KeeperTransport(Transport):
+    """Sends a request of the session keeper. If no server responds, it gives up as early as the waiting call would."""
+
+    def __init__(self, options: Options, contact: first_contact.FirstContact | None) -> None:
+        super().__init__(options)
+        self._contact = contact
+
+    def _track_first_contact(self, request: Request, now_s: float) -> first_contact.FirstContact | None:
+        return self._contact
 
 
 async def _sign_in_for(request: Request, signing_in: Awaitable[T]) -> T:

@@ -12,6 +12,8 @@ from raftfs.client.http import first_contact, responses
 from raftfs.client.options import DefaultDeadline
 from raftfs.testing.ports import free_ports
 
+_JWT = "e30.e30.c2lnbmF0dXJl"  # no server ever sees it
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
@@ -43,13 +45,16 @@ async def test_only_a_call_without_a_timeout_or_an_earlier_response_gives_up(clu
                 await client.mkdir("/a", timeout=timeout)
         return caught.value.detail
 
-    to_nothing, to_peer_port, *patient = await asyncio.gather(
+    to_nothing, with_jwt, to_peer_port, *patient = await asyncio.gather(
         fail(AsyncClient(unused)),
+        fail(AsyncClient(unused, jwt=_JWT)),
         fail(AsyncClient(peer)),
         fail(AsyncClient(unused, deadline_s=longer_s)),
         fail(AsyncClient(unused), timeout=longer_s),
+        fail(AsyncClient(unused, jwt=_JWT), timeout=longer_s),
         fail(AsyncClient(restarting, deadline_s=DefaultDeadline(longer_s))),
     )
     assert "set a timeout" in to_nothing
+    assert with_jwt.count("set a timeout") == 1
     assert "not the peer port" in to_peer_port
     assert not any("set a timeout" in detail for detail in patient)
