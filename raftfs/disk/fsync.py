@@ -122,10 +122,10 @@ def sync_data(fd: int, name: str | Path) -> None:
         exit_on_failure(name, error)
 
 
-def sync_disposable(fd: int) -> None:
+def sync_disposable(descriptor: int) -> None:
     """Make a client's temporary file durable, on any system. Raise OSError if that fails: the caller must then delete
     the file."""
-    os.fsync(fd)
+    os.fsync(descriptor)
 
 
 def sync_directory(path: Path) -> None:
