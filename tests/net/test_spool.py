@@ -5,18 +5,28 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+import threading
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from raftfs.disk.spill import SPILL_POOL
 from raftfs.errors import Unavailable
-from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES, SPILL_THREADS
 from raftfs.net.client_pace import ClientPace
 from raftfs.net.spool import Spool
 from tests.support.three_services import until
 
 DATA = random.Random(1).randbytes(6_000_000)
+
+
+@pytest.fixture(autouse=True)
+def _finish_earlier_spills() -> None:
+    """A closed spool may leave a write queued, which would take blocks of the file in this test's TMPDIR."""
+    barrier = threading.Barrier(SPILL_THREADS, timeout=30)
+    for waiting in [SPILL_POOL.submit(barrier.wait) for _ in range(SPILL_THREADS)]:
+        waiting.result()
 
 
 async def spill(spool: Spool) -> None:
