@@ -93,6 +93,8 @@ class Episode:
         if step.fault is None:
             running = _start(lambda: step.operation.run(self._patient, self.model))
         else:
+            # Cache the S3 key in the gateway, or the fault would mostly strike authentication, not the operation.
+            self._deployment.impatient.s3.list_buckets()
             running = step.fault.inject(
                 self._deployment, lambda: _start(lambda: step.operation.run(self._impatient, self.model))
             )
