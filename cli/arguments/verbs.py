@@ -68,7 +68,8 @@ class PathOrVerbGroup(VerbGroup):
         options, words, _ = self.make_parser(context).parse_args([*args])  # no words follow an unknown option
         if words:
             return self.get_command(context, words[0]) is not None
-        return "help" in options
+        help_option = self.get_help_option(context)  # its name differs between releases of click
+        return help_option is not None and help_option.name in options
 
     def invoke(self, ctx: Any) -> Any:
         """The server is asked only here, so that parsing and completion need no connection."""
