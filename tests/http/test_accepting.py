@@ -34,4 +34,5 @@ def test_queued_connections_are_accepted_in_batches() -> None:
                     iterations += 1
                 return iterations
 
-    assert uvloop.run(count_iterations()) < CROWD // 4
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        assert runner.run(count_iterations()) < CROWD // 4
