@@ -115,7 +115,8 @@ async def test_proxy_url_prefix_is_stripped_from_requests_and_added_to_locations
     ):
         assert response.status == status
         assert (response.headers.get("Location") or response.headers.get("Content-Location")) == place
-    assert [exchange.target for exchange in node.requests] in ([], ["/v1/files/a"])
+    targets = [exchange.target for exchange in node.requests if exchange.target != "/readyz"]  # a slow read's probe
+    assert targets in ([], ["/v1/files/a"])
 
 
 def test_documented_proxy_configuration_is_valid() -> None:
