@@ -12,6 +12,7 @@ from tests.deploy.harness import package, wheels
 from tests.deploy.harness.fleet import DATA
 from tests.deploy.harness.managed_cluster import ManagedCluster
 from tests.deploy.machines import NODES
+from tests.docs.conftest import code_blocks
 
 pytestmark = pytest.mark.deep
 
@@ -99,6 +100,27 @@ def test_package_does_not_interfere_with_the_playbooks(fleet, tmp_path):
     assert not asyncio.run(site.play("site.yml")).changed_hosts
     machine.run("apt-get purge --yes raftfs")
     assert machine.run(probe).stdout == before
+
+
+def test_single_server_runs_with_the_unit_of_the_production_page(fleet, tmp_path):
+    first, _ = package.build(tmp_path)
+    fleet.boot(["n1"])
+    machine = fleet.machines["n1"]
+    package.install(machine, first)
+    page = (wheels.ROOT / "docs/getting-started/production.md").read_text(encoding="utf-8")
+    variables, unit = (block.text for block in code_blocks(page) if block.language == "ini")
+    (machine.root / "etc/raftfs/serve.env").write_text(variables.replace("SECRET=", "SECRET=0123456789abcdef"))
+    (machine.root / "etc/systemd/system/raftfs.service").write_text(unit)
+    as_root = "raftfs --token @/var/lib/raftfs/store/token"
+
+    machine.run("chmod 600 /etc/raftfs/serve.env && systemctl enable --now raftfs")
+    machine.run(f"{as_root} cluster status && echo kept | {as_root} put - /uploads/kept.txt")
+    machine.run("systemctl reload raftfs && systemctl stop raftfs")
+    assert machine.run("systemctl show --property=Result --value raftfs").stdout == "success\n"
+
+    machine.cut_power()
+    fleet.boot(["n1"])
+    assert machine.run(f"{as_root} --timeout 60 cat /uploads/kept.txt").stdout == "kept\n"
 
 
 def check_restart_policy(machine, built):
