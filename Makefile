@@ -71,7 +71,7 @@ test-clients:  ## real S3 clients of each SDK family do their everyday job, also
 	@$(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
 
 test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
-	@$(ENVIRONMENT) test conformance deploy tox
+	@$(ENVIRONMENT) test clients conformance deploy tox
 	@scripts/deep.sh $(PARTS)
 
 test-deploy:  ## the playbooks on machines that boot (root; docs/design/fault-injection.md)
