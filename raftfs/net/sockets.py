@@ -7,6 +7,7 @@ import sys
 from contextlib import suppress
 from typing import Final, Protocol, runtime_checkable
 
+_TCP_NOTSENT_LOWAT: Final = 25  # of Linux; a Python that was built for an old C library does not define it
 _TCP_RXT_CONNDROPTIME: Final = 0x80  # macOS and Windows options, in seconds, that Python does not define
 _TCP_MAXRT: Final = 5
 _KEEPALIVE_PROBES: Final = 3
@@ -37,3 +38,10 @@ def end_when_unacked(sock: SupportsSetsockopt, after_s: int) -> None:
     for name, value in (options | {socket.TCP_KEEPINTVL: interval_s}).items():
         with suppress(OSError):  # old kernels lack some of the options
             sock.setsockopt(socket.IPPROTO_TCP, name, value)
+
+
+def limit_unsent_bytes(sock: SupportsSetsockopt, bytes_max: int) -> None:
+    """Limit how much unsent data Linux queues for a socket. 0 restores the default. Does nothing on other systems."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # not a TCP socket
+            sock.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, bytes_max)

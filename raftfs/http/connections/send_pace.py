@@ -7,12 +7,10 @@ machine share, and each would seem to accept nothing for minutes.
 from __future__ import annotations
 
 import asyncio
-import socket
-import sys
-from contextlib import suppress
 
 from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, UNSENT_BYTES_MAX, WRITE_SLICE_BYTES
 from raftfs.net.client_pace import ClientPace
+from raftfs.net.sockets import limit_unsent_bytes
 
 
 class SendPace(ClientPace):
@@ -46,6 +44,5 @@ class SendPace(ClientPace):
         self._is_limited = is_limited
         if self._transport.get_extra_info("sslcontext") is not None:
             self._transport.set_write_buffer_limits(SLOW_CLIENT_BLOCK_BYTES if is_limited else None)
-        if sys.platform == "linux" and (sock := self._transport.get_extra_info("socket")) is not None:
-            with suppress(OSError):  # not a TCP socket
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX if is_limited else 0)
+        if (sock := self._transport.get_extra_info("socket")) is not None:
+            limit_unsent_bytes(sock, UNSENT_BYTES_MAX if is_limited else 0)
