@@ -21,7 +21,7 @@ from raftfs.client.connections import CREDENTIAL_FIELDS
 from raftfs_cli import selection
 from raftfs_cli.arguments import revisions
 from raftfs_cli.arguments.amounts import timeout_parser
-from raftfs_cli.process.startup import speed_up_client_imports
+from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.terminal.output import DEV_UP_HINT, Json, is_json_mode, say
 
 if TYPE_CHECKING:
@@ -296,7 +296,7 @@ def run_with_client(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: b
     if show_hint and sys.stderr.isatty() and _is_default_server_down():
         say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {DEV_UP_HINT}")
 
-    with speed_up_client_imports():
+    with gc_paused():
         from raftfs.client import AsyncClient
         from raftfs_cli.process import termination
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from raftfs.errors import InvalidRequest
 from raftfs_cli.process import config_warnings
-from raftfs_cli.process.startup import block_cryptography_import, speed_up_server_imports
+from raftfs_cli.process.startup import gc_paused
 
 if TYPE_CHECKING:
     from raftfs.server.frontend import Frontend
@@ -28,11 +28,9 @@ def run_node(
     s3_url: str | None = None,
 ) -> None:
     """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
-    with speed_up_server_imports():
+    with gc_paused():
         from raftfs.config import NodeConfig
-
-        with block_cryptography_import():
-            from raftfs.server.node import Node
+        from raftfs.server.node import Node
         from raftfs_cli.process.serving import serve, set_up_logging
 
         kept = None
@@ -74,7 +72,7 @@ def run_frontend(
 ) -> None:
     """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. ``workers``
     overrides its key, unless it is 0. Raises ConfigError and InvalidRequest."""
-    with speed_up_server_imports():
+    with gc_paused():
         import asyncio
 
         from raftfs.config import FrontendConfig

@@ -76,7 +76,7 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
     config = {"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]}
     config["reserve_bytes"] = SMALL_RESERVE_BYTES
     assert SLOW_IMPORTS - slow_imports_of_server(tmp_path, "node", config) == {
-        "cryptography", "raftfs.backup", "raftfs.client.doctor", "raftfs.testing", "rich", "tomli_w", "typer",
+        "raftfs.backup", "raftfs.client.doctor", "raftfs.testing", "rich", "tomli_w", "typer",
     }  # fmt: skip
 
 

@@ -18,7 +18,7 @@ from raftfs.errors import ConfigError, InvalidRequest
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
-from raftfs_cli.process.startup import speed_up_server_imports
+from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.unsaved_files import wait_and_describe_unsaved
 
@@ -101,7 +101,7 @@ def mount(
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
     urls, path = _parse_urls_and_path(words[0]) if len(words) == 2 else ("", "/")
     parsed = _parse_options(options)
-    with speed_up_server_imports():
+    with gc_paused():
         from raftfs.mount import Budget, Mount, Owner
         from raftfs_cli.process.serving import serve, set_up_logging
 

@@ -13,7 +13,7 @@ from raftfs.limits import LOCAL_READ_BUSY_READS_DEFAULT
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
-from raftfs_cli.process.startup import speed_up_server_imports
+from raftfs_cli.process.startup import gc_paused
 
 if TYPE_CHECKING:
     from raftfs.net.local_reads import ReplicaReader
@@ -94,7 +94,7 @@ def run(
 
     S3 clients refer to a --notify webhook as arn:raftfs:sqs::NAME:webhook. Configure the same webhooks on all gateways.
     """
-    with speed_up_server_imports():
+    with gc_paused():
         from raftfs.client.gateway_client import GatewayClient
         from raftfs.s3.auth.access_keys import AccessKeyCache
         from raftfs.s3.call import S3GatewaySettings

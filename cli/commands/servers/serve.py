@@ -11,7 +11,7 @@ import typer
 from raftfs.errors import ConfigError
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
 from raftfs_cli.process.resources import choose_worker_count
-from raftfs_cli.process.startup import block_cryptography_import, speed_up_server_imports
+from raftfs_cli.process.startup import gc_paused
 
 
 def serve(
@@ -58,13 +58,12 @@ def serve(
     The S3 port opens when the key and the buckets exist. The command runs until SIGTERM or SIGINT, and fails if the
     node or the gateway does. --workers applies to the gateway.
     """
-    with speed_up_server_imports():
+    with gc_paused():
         from raftfs_cli.process import serving
         from raftfs_cli.provisioning.environment import load_desired_state
 
         wanted, key_id = load_desired_state(apply)
-        with block_cryptography_import():
-            from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
+        from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
 
     options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
     if day := os.environ.get("RAFTFS_S3_LIFECYCLE_DAY"):  # the gateway does not inherit raftfs's variables

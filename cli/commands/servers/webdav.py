@@ -7,7 +7,7 @@ import typer
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat, Workers
-from raftfs_cli.process.startup import speed_up_server_imports
+from raftfs_cli.process.startup import gc_paused
 
 LISTEN_DEFAULT = "127.0.0.1:7420"
 
@@ -32,7 +32,7 @@ def run(
     password. The gateway's own token grants no permissions to clients; if it has reader:/, the gateway can see the
     locks of all clients.
     """
-    with speed_up_server_imports():
+    with gc_paused():
         from raftfs.client.caller_authenticator import CallerAuthenticator
         from raftfs.client.gateway_client import GatewayClient
         from raftfs.webdav.server import WebdavConfig, WebdavServer
