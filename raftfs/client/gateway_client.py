@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
 from typing import ClassVar, Final, Literal, NamedTuple, TypeVar
@@ -14,7 +14,6 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits, paths
-from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.download import Download, open_download_with_entry
@@ -23,6 +22,7 @@ from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
+from raftfs.client.http.private_uploads import PrivateUploads, delete_upload, discard_uploads
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import (
     parse_entry,
@@ -33,10 +33,21 @@ from raftfs.client.http.responses import (
 )
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, NotADirectory, NotFound, Unauthorized, Unavailable
+from raftfs.errors import (
+    BadAnswer,
+    Forbidden,
+    InvalidRequest,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RangeNotSatisfiable,
+    Unauthorized,
+    Unavailable,
+)
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
+from raftfs.models.transactions import FilePart
 from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
@@ -376,14 +387,55 @@ class GatewayClient(AsyncClient):
         request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
         await relay_upload(self._transport, request, name, pieces, size)
 
+    async def stage_copy(self, name: str, path: StorePath, source: FilePart) -> None:
+        """Store a range of a file version as the upload ``name``, which keeps the data even if the version is deleted.
+        Raises Pruned or Conflict if that has happened already."""
+        query = {
+            "upload": name,
+            "path": paths.normalize(path),
+            "source": str(source.path),
+            "source_revision": str(source.revision),
+            "source_version": str(source.version),
+            "source_offset": str(source.offset),
+            "source_length": str(source.length),
+        }
+        request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
+        try:
+            await self._transport.send(request, read_response)
+        except InvalidRequest:  # an older server rejects "source"; any other error will recur below
+            async with aclosing(self.read_file_part(source)) as pieces:
+                await self.stage_upload(name, path, pieces, source.length)
+
+    async def read_file_part(self, part: FilePart) -> AsyncGenerator[bytes, None]:
+        """Yield a range of a file version. Its revision may have been pruned while the path still has that version."""
+        assert part.path is not None
+        if not part.length:
+            return
+        byte_range = f"bytes={part.offset}-{part.offset + part.length - 1}"
+        try:
+            _, download = await self.open_file_download(part.path, byte_range=byte_range, revision=part.revision)
+        except Pruned as pruned:
+            try:
+                entry, download = await self.open_file_download(part.path, byte_range=byte_range)
+            except (NotFound, RangeNotSatisfiable):
+                raise pruned from None
+            if entry.revision != part.version:
+                await download.aclose()
+                raise
+        async with aclosing(download.chunks()) as pieces:
+            async for piece in pieces:
+                yield piece
+
+    def private_uploads(self, owner: str | None = None) -> PrivateUploads:
+        return PrivateUploads(self._transport, owner)
+
     async def delete_upload(self, name: str) -> None:
         """Delete an upload. It is no error if there is none."""
-        with suppress(NotFound):
-            await self._transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)
+        await delete_upload(self._transport, name)
 
-    async def discard_upload(self, name: str) -> None:
-        """Delete an upload, ignoring errors: it will expire anyway."""
-        await try_delete_upload(self._transport, name)
+    async def discard_uploads(self, names: Sequence[str]) -> None:
+        """Delete uploads, even if the caller is cancelled. A failure is only logged."""
+        await asyncio.shield(discard_uploads(self._transport, names))
 
     async def list_uploads_page(
         self, path: StorePath, *, name_prefix: str = "", after: str = "", limit: int = limits.PAGE_ENTRIES_MAX

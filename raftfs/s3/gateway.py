@@ -247,7 +247,7 @@ class S3Gateway:
         return dict(cors.response_headers(rules, request))
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
-        """Run ``work`` in the background. Skip it if too much is pending: the data it deletes expires anyway."""
+        """Run ``work`` in the background. Skip it if too much is pending: the leader then deletes that data."""
         if len(self._deferred_tasks) >= _DEFERRED_TASKS_MAX:
             work.close()
             return

@@ -17,14 +17,12 @@ from raftfs.errors import (
     NotADirectory,
     NotFound,
     PreconditionFailed,
-    RaftfsError,
     TooLarge,
 )
 from raftfs.http import Response
 from raftfs.http.request import is_digits
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionRequest, WriteOperation
-from raftfs.net.tokens import make_upload_name
 from raftfs.webdav import properties, view, xml
 from raftfs.webdav.call import DavRequest
 from raftfs.webdav.digests import DigestVerifier
@@ -60,9 +58,9 @@ async def put(call: DavRequest) -> Response:
     digests = DigestVerifier(call.headers)
     seen, upload = await _check_put_preconditions(call), ""
     data = await call.body.try_buffer_whole_body()
-    try:
+    async with call.store.private_uploads() as uploads:
         if data is None:
-            upload = make_upload_name()
+            upload = uploads.add()
             pieces = (digests.update(piece) async for piece in call.body)
             await call.store.stage_upload(upload, call.path, pieces, call.body.size)
             seen = await _check_put_preconditions(call)
@@ -79,10 +77,6 @@ async def put(call: DavRequest) -> Response:
                 raise
             except (PreconditionFailed, AlreadyExists):  # another client has changed the file or its properties
                 seen = await _check_put_preconditions(call)
-    except (DavError, RaftfsError):
-        if upload:
-            await call.store.discard_upload(upload)
-        raise
 
 
 async def _write_file(

@@ -72,7 +72,7 @@ class Request:
         """True for a write whose data may have to be replicated to the members as chunks."""
         size = 0 if self.body is None else self.body.size
         is_long = size is None or size > INLINE_BYTES_MAX
-        return self.mutation and (is_long or self.target.startswith("/v1/compose"))
+        return self.mutation and (is_long or self.target.startswith("/v1/compose") or "source" in self.query)
 
     def path_with_query(self, *, direct: bool = False) -> str:
         """Return the URL path and query string. With ``direct``, the query forbids forwarding a write to the leader."""

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import os
 import random
 import socket
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final, TypeVar
@@ -495,6 +496,7 @@ class Transport:
         }
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._liveness = LivenessProber(self._probe_liveness)
+        self._cleanups: set[asyncio.Task[None]] = set()
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
         # Linux also applies the ACK timeout when a live but busy server's buffer stays full. Resending the whole body
@@ -507,8 +509,23 @@ class Transport:
             headers={"User-Agent": "raftfs-python"},
         )
 
+    def start_cleanup(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run the cleanup after a failed or cancelled call in its own task. ``aclose`` gives it a moment to finish."""
+        task = asyncio.create_task(work, context=contextvars.Context())
+        self._cleanups.add(task)
+        task.add_done_callback(self._cleanups.discard)
+        return task
+
+    async def _finish_cleanups(self) -> None:
+        _, late = await asyncio.wait(self._cleanups, timeout=limits.UPLOAD_DISCARD_WAIT_S)
+        for task in late:
+            task.cancel()
+        await asyncio.gather(*late, return_exceptions=True)
+
     async def aclose(self) -> None:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
+        if self._cleanups and self._owns_sessions():
+            await self._finish_cleanups()
         self._closed = True
         await self.failover.close()
         if not self._owns_sessions():

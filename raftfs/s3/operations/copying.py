@@ -17,7 +17,7 @@ from raftfs.http import Response
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.revisions import FileRevision, StoreRevision
-from raftfs.s3.call import S3Call, object_path, xml_response
+from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import evaluate_read_conditions, write_condition
 from raftfs.s3.operations import format5_acls, public_access, writing
 from raftfs.s3.operations.objects import stat_object
@@ -113,7 +113,8 @@ async def copy_object(call: S3Call) -> Response:
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.parse_algorithm(text)
         if attributes.stored_checksums(entry).algorithm != algorithm:
-            sums = await download_and_checksum(call, source.byte_range_reference(found), algorithm)
+            with translate_write_errors(call.key):
+                sums = await download_and_checksum(call, source.byte_range_reference(found), algorithm)
             metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
     needs_share = await public_access.prepare_acl_before_write(call)
     if call.is_directory_key:
@@ -159,17 +160,10 @@ def _is_replace_directive(call: S3Call, name: str) -> bool:
 
 
 async def download_and_checksum(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
-    """Download a part of a file and return its ETag and checksum."""
+    """Download a part of a file and return its ETag and checksum. Raises RaftfsError."""
     md5, hasher = hashlib.md5(usedforsecurity=False), checksums.new_hasher(algorithm)
-    assert part.path is not None
-    if part.length:
-        byte_range = f"bytes={part.offset}-{part.offset + part.length - 1}"
-        try:
-            _, download = await call.store.open_file_download(part.path, byte_range=byte_range, revision=part.revision)
-            async with aclosing(download.chunks()) as pieces:
-                async for piece in pieces:
-                    md5.update(piece)
-                    hasher.update(piece)
-        except RaftfsError as error:
-            raise to_s3_error(error) from None
+    async with aclosing(call.store.read_file_part(part)) as pieces:
+        async for piece in pieces:
+            md5.update(piece)
+            hasher.update(piece)
     return attributes.build_checksums(md5.digest(), (algorithm, hasher.digest()))

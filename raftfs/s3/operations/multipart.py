@@ -1,33 +1,28 @@
 """Multipart uploads.
 
 All state is kept in the cluster as unfinished store uploads, so any gateway can continue a multipart upload, and an
-abandoned one expires like any other upload (``upload_expiry_s``). The store uploads are named after the upload id:
-
-- ``s3u-ID``: the multipart upload itself, with the metadata of the future object
-- ``s3b-ID-RANDOM``: the data of a part
-- ``s3p-ID-NUMBER-RANDOM``: the location and checksums of a part; the newest one for each number wins
+abandoned one expires like any other upload (``upload_expiry_s``). ``net.upload_names`` describes these uploads.
 """
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
-import re
-import secrets
 import time
 from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from multidict import CIMultiDict
 
-from raftfs.errors import RaftfsError
+from raftfs.errors import Conflict, Pruned, RaftfsError
 from raftfs.http import Response
 from raftfs.http.conditions import parse_byte_range_leniently
 from raftfs.http.request import is_digits
 from raftfs.models import ObjectLockRequest, UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.net.tokens import make_upload_name
+from raftfs.net.upload_names import MULTIPART_ID, PartNames, multipart_name
 from raftfs.revisions import FileRevision
 from raftfs.s3.call import (
     OWNER_ELEMENT,
@@ -51,15 +46,14 @@ from raftfs.s3.protocol.xml import Element, Value, time_from_ms
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
 PART_BYTES_MAX: Final = 5 * 1024**3
 _UPLOADS_MAX: Final = 1000
-_UPLOAD_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
-"""The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
 _ALGORITHM_KEY: Final = "s3:algorithm"
 _CREATED_KEY: Final = "s3:made"
 _PUBLIC_KEY: Final = "s3:public"
 _LOCK_KEY: Final = "s3:lock"
 _CONDITION_KEYS: Final = {"s3:if-match": "If-Match", "s3:if-none-match": "If-None-Match"}
 """Metadata key → header. These are stored because some clients send them only when they create the upload."""
-_DROP_CONCURRENCY: Final = 8
+_ERRORS_AFTER_COMPLETION: Final = ("NoSuchUpload", "InvalidPart", "PreconditionFailed", "NoSuchVersion")
+"""The errors that a CompleteMultipartUpload can get because an earlier or concurrent one has created the object."""
 
 
 class UploadedPart(NamedTuple):
@@ -103,7 +97,7 @@ def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
 async def _get_requested_upload(call: S3Call) -> MultipartUpload:
     """Return the upload that the request names, or raise NoSuchUpload."""
     name = call.request.query.get_text("uploadId")
-    if _UPLOAD_ID_PATTERN.fullmatch(name):
+    if MULTIPART_ID.fullmatch(name):
         async for key, upload, _ in _iter_multipart_uploads(call, call.path, name):
             if key == call.key.removeprefix("/"):  # the listing also includes uploads below the path
                 return upload
@@ -116,7 +110,7 @@ async def _iter_multipart_uploads(
 ) -> AsyncIterator[tuple[str, MultipartUpload, UploadEntry]]:
     """Yield the multipart uploads at or below ``path`` with their keys, except those that a lifecycle rule aborts."""
     lifecycle = (await call.bucket_settings_for(call.bucket_path)).lifecycle
-    async for entry in _iter_unfinished_uploads(call, f"s3u-{id}", path):
+    async for entry in _iter_unfinished_uploads(call, multipart_name(id), path):
         upload = _decode_multipart_upload(entry)
         key = entry.path[len(call.bucket_path) + 1 :] + ("/" if attributes.DIRECTORY_FLAG in entry.metadata else "")
         if not lifecycle.aborts_upload(key, upload.created_ms):
@@ -151,7 +145,7 @@ async def _load_parts(call: S3Call, upload: str) -> dict[int, UploadedPart]:
 def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
     fields = entry.metadata
     part, sums = FilePart.model_validate_json(fields["part"]), Checksums(*fields["sums"].split(" "))
-    if "version" in fields:
+    if "version" in fields:  # gateways before 0.3.1 record a copied part as a reference to its source
         part.version = FileRevision(int(fields["version"]))
     return UploadedPart(int(fields["number"]), int(fields["size"]), sums, part, int(fields["made"]), entry.expires_ms)
 
@@ -188,7 +182,7 @@ async def create_upload(call: S3Call) -> Response:
         await call.require_object_lock()
         name, metadata[_LOCK_KEY] = f"{name}L", call.requested_lock.model_dump_json()
     with translate_write_errors(call.key):
-        await call.store.create_upload(f"s3u-{name}", call.path, metadata)
+        await call.store.create_upload(multipart_name(name), call.path, metadata)
     content = {"Bucket": call.bucket, "Key": call.key, "UploadId": name}
     return xml_response("InitiateMultipartUploadResult", content, headers=headers)
 
@@ -211,60 +205,78 @@ async def upload_part(call: S3Call) -> Response:
             "InvalidRequest", f"Checksum Type mismatch occurred, expected checksum Type: {upload.algorithm}, actual "
             f"checksum Type: {content.algorithm}",
         )  # fmt: skip
-    name = await _store_part_data(call, upload.id, content.pieces(), content.size)
-    sums = attributes.build_checksums(content.md5, content.checksum)
-    await _record_part(call, upload.id, number, content.size, sums, FilePart(upload=name))
+    async with _new_part(call, upload.id, number) as names:
+        with translate_write_errors(call.key):
+            await call.store.stage_upload(names.data, call.path, content.pieces(), content.size)
+        sums = attributes.build_checksums(content.md5, content.checksum)
+    await _record_part(call, names, content.size, sums)
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
 
-async def _store_part_data(call: S3Call, upload: str, pieces: AsyncIterator[bytes], size: int) -> str:
-    """Store the data of a part and return the name of the store upload that holds it."""
-    name = f"s3b-{upload}-{secrets.token_hex(8)}"
-    try:
-        with translate_write_errors(call.key):
-            await call.store.stage_upload(name, call.path, pieces, size)
-    except S3Error as error:
-        if error.status < 500:
-            await call.store.discard_upload(name)
-        raise
-    return name
+@asynccontextmanager
+async def _new_part(call: S3Call, upload: str, number: int) -> AsyncIterator[PartNames]:
+    """Yield the names for a part, whose data the block stores. The data is discarded if the block fails."""
+    names = PartNames.make(upload, number)
+    async with call.store.private_uploads(names.data) as uploads:
+        uploads.add(names.data)
+        yield names
 
 
-async def _record_part(call: S3Call, upload: str, number: int, size: int, sums: Checksums, part: FilePart) -> None:
-    """Record a part whose data is durable, in the metadata of a store upload that is never completed."""
-    name = f"s3p-{upload}-{number:05}-{secrets.token_hex(8)}"
+async def _record_part(call: S3Call, names: PartNames, size: int, sums: Checksums) -> None:
+    """Record a part whose data is durable, in the metadata of a store upload that is never completed.
+
+    A record with an unknown outcome may have replaced an acknowledged part, so its data must stay. The leader aborts
+    the data if the record does not exist.
+    """
     metadata = {
-        "number": str(number), "size": str(size), "sums": " ".join(filter(None, sums)),
-        "part": part.model_dump_json(exclude_defaults=True, exclude={"version"}), "made": _now_ms_text(),
-    }  # fmt: skip
-    if part.version is not None:  # separately, because an older gateway rejects unknown fields in "part"
-        metadata["version"] = str(part.version)
+        "number": str(names.number),
+        "size": str(size),
+        "sums": " ".join(filter(None, sums)),
+        "part": FilePart(upload=names.data).model_dump_json(exclude_defaults=True),
+        "made": _now_ms_text(),
+    }
     with translate_write_errors(call.key):
-        await call.store.create_upload(name, call.path, metadata)
+        try:
+            await call.store.create_upload(names.record, call.path, metadata)
+        except RaftfsError as error:
+            if error.outcome == "not_applied":
+                await call.store.discard_uploads([names.data])
+            raise
 
 
 async def upload_part_copy(call: S3Call) -> Response:
-    """Create a part from another object without copying data. The data is read only to compute a checksum."""
+    """Create a part that shares the chunks of another object. The data is read only to compute a checksum."""
     if call.is_directory_key:
         raise directory_with_content_error(call)
     number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
     found = await source.locate(call)
     entry = found.entry
-    start, stop = 0, entry.size
+    part = source.byte_range_reference(found, *_parse_copied_range(call, entry.size))
+    async with _new_part(call, upload.id, number) as names:
+        with translate_write_errors(call.key):
+            try:
+                await call.store.stage_copy(names.data, call.path, part)
+                sums = await _copied_part_checksums(call, part, upload.algorithm)
+            except (Pruned, Conflict):
+                raise S3Error("ServiceUnavailable", "The copy source changed during the copy. Try again.") from None
+    await _record_part(call, names, part.length or 0, sums)
+    modified = time_from_ms(entry.modified_ms)
+    content: Value = {"LastModified": modified, "ETag": f'"{sums.etag}"', **sums.part_xml_elements}
+    return xml_response("CopyPartResult", content, headers=await source.version_header(call, entry))
+
+
+def _parse_copied_range(call: S3Call, size: int) -> tuple[int, int]:
+    """Return the start and the exclusive end of the bytes to copy from a source of ``size`` bytes."""
+    start, stop = 0, size
     if text := call.request.header("x-amz-copy-source-range"):
         first, last = parse_byte_range_leniently(text) or (None, None)
-        if first is None or last is None or last >= entry.size:
-            raise S3Error("InvalidArgument", f"Range specified is not valid for source object of size: {entry.size}")
+        if first is None or last is None or last >= size:
+            raise S3Error("InvalidArgument", f"Range specified is not valid for source object of size: {size}")
         start = first
         stop = last + 1
     if stop - start > PART_BYTES_MAX:
         raise S3Error("InvalidRequest", "The specified copy source is larger than the maximum allowable size")
-    part = source.byte_range_reference(found, start, stop)
-    sums = await _copied_part_checksums(call, part, upload.algorithm)
-    await _record_part(call, upload.id, number, stop - start, sums, part)
-    modified = time_from_ms(entry.modified_ms)
-    content: Value = {"LastModified": modified, "ETag": f'"{sums.etag}"', **sums.part_xml_elements}
-    return xml_response("CopyPartResult", content, headers=await source.version_header(call, entry))
+    return start, stop
 
 
 async def _copied_part_checksums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
@@ -350,32 +362,31 @@ async def abort_upload(call: S3Call) -> Response:
         created = datetime.fromtimestamp(upload.created_ms // 1000, UTC)
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
-    await call.store.delete_upload(f"s3u-{upload.id}")  # unless this succeeds, the upload can still be completed
+    await call.store.delete_upload(multipart_name(upload.id))  # unless this succeeds, the upload can still be completed
     await _discard_upload_parts(call, upload.id)
     return Response(status=204)
 
 
 async def _discard_upload_parts(call: S3Call, upload: str) -> None:
-    """Delete the parts of a completed or aborted upload."""
-    semaphore = asyncio.Semaphore(_DROP_CONCURRENCY)
-
-    async def drop(name: str) -> None:
-        async with semaphore:
-            await call.store.discard_upload(name)
-
+    """Delete the parts of a completed or aborted upload. The leader aborts any that this misses."""
     names = [
         entry.name for kind in ("s3p", "s3b") async for entry in _iter_unfinished_uploads(call, f"{kind}-{upload}-")
     ]
-    await asyncio.gather(*map(drop, names))
+    await call.store.discard_uploads(names)
 
 
 async def complete_upload(call: S3Call) -> Response:
     document = await call.read_xml_body("CompleteMultipartUpload", verify_checksum=False)
-    requested = document.find_all("Part")
     try:
-        upload = await _get_requested_upload(call)
+        return await _compose_object(call, document.find_all("Part"))
     except S3Error as error:
+        if error.code not in _ERRORS_AFTER_COMPLETION:
+            raise
         return await _handle_retried_completion(call, error)
+
+
+async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Response:
+    upload = await _get_requested_upload(call)
     if not any(header in call.request.headers for header in _CONDITION_KEYS.values()):
         call.request.headers = CIMultiDict([*call.request.headers.items(), *upload.conditions.items()])
     condition = await write_condition(call)
@@ -400,10 +411,14 @@ async def complete_upload(call: S3Call) -> Response:
     written = await compose(call, operation, condition)
     if needs_share:
         await format5_acls.share_version(call, written.revision)
-    await call.store.discard_upload(f"s3u-{upload.id}")
-    call.defer(_discard_upload_parts(call, upload.id))
+    await _end_completed_upload(call, upload.id)
     headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
     return _completion_response(call, sums, headers)
+
+
+async def _end_completed_upload(call: S3Call, upload: str) -> None:
+    await call.store.discard_uploads([multipart_name(upload)])
+    call.defer(_discard_upload_parts(call, upload))
 
 
 def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockRequest | None:
@@ -425,8 +440,10 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
         entry = await call.for_lookups().stat()
     except S3Error:
         raise error from None
-    if attributes.multipart_upload_id_of(entry) != call.request.query.get_text("uploadId"):
+    upload = call.request.query.get_text("uploadId")
+    if attributes.multipart_upload_id_of(entry) != upload:
         raise error
+    await _end_completed_upload(call, upload)  # the request that created the object may have ended before this step
     headers = await call.headers_after_write(entry.contents_revision, entry.version_id, entry.size, entry.metadata)
     return _completion_response(call, attributes.stored_checksums(entry), headers)
 

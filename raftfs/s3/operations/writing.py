@@ -30,7 +30,6 @@ from raftfs.models.transactions import (
 from raftfs.net.key_listing import KeyListingPage
 from raftfs.net.memory_budget import MemoryBudget, Reservation
 from raftfs.net.spool import Spool, next_piece
-from raftfs.net.tokens import make_upload_name
 from raftfs.revisions import FileRevision
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.call import S3Call, translate_write_errors
@@ -150,11 +149,13 @@ async def write_object_from_stream(
     content_type: str, metadata: Mapping[str, str], condition: WriteCondition,
 ) -> WriteResult:  # fmt: skip
     """Store an object from a single-use stream. After its end, ``get_totals()`` returns its checksums and size."""
-    name = make_upload_name()
-    try:
+    async with call.store.private_uploads() as uploads:
+        name = uploads.add()
         with translate_write_errors(call.key):
             await call.store.stage_upload(name, call.path, pieces, size)
         sums, size = get_totals()
+        if not size:  # an empty file is stored inline
+            uploads.discard()
         content = {"upload": name, "size": size} if size else {"data": b""}
         metadata = {**metadata, **attributes.checksums_to_metadata(sums, size)}
 
@@ -164,14 +165,15 @@ async def write_object_from_stream(
                 if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
                 public=call.writes_public or None, **content,
             )  # fmt: skip
-            return (await commit_operations(call, [operation])).results[-1]
+            try:
+                return (await commit_operations(call, [operation])).results[-1]
+            except S3Error as error:
+                if error.code == "NoSuchUpload":  # the client knows of no upload, and would not retry
+                    raise S3Error("ServiceUnavailable", "The cluster aborted the upload. Try again.") from None
+                raise
 
         written = await write_conditionally(condition, lambda: write_condition(call), write)
         return WriteResult(written.revision, written.version_id, sums, size, metadata)
-    except S3Error as error:
-        if error.status < 500:
-            await call.store.discard_upload(name)
-        raise
 
 
 async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:

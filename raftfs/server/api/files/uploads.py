@@ -12,12 +12,15 @@ from io import BytesIO
 from typing import Final
 from urllib.parse import quote
 
+import msgspec
+
 from raftfs import errors, limits, models
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import Request, Response, header_names, problem_response
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.net.tokens import make_upload_name, part_name
+from raftfs.paths import normalize
 from raftfs.server.api.protocol.body_headers import reject_content_range, reject_encoded_body
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import (
@@ -43,6 +46,7 @@ from raftfs.server.api.protocol.parameters import (
 )
 from raftfs.server.service import UploadProgress, WriteOptions
 from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import UploadPlan
 
 _DIGEST_BYTES: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
@@ -84,6 +88,16 @@ _STAGING_PARAMETERS: Final = (
         "sizes, which become the uploads `NAME-0`, `NAME-1` and so on.",
         {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"},
     ),
+    Parameter(
+        "source",
+        "Copy the data from the file at this path, instead of receiving it in the body. The upload keeps the data even "
+        "if the file is deleted. The other `source_` parameters are like the fields of a part in `POST /v1/compose`.",
+        {"type": "string", "minLength": 1},
+    ),
+    Parameter("source_revision", "The revision of the store at which to read `source`.", int_schema()),
+    Parameter("source_version", "The revision that `source` must have.", int_schema()),
+    Parameter("source_offset", "The first byte of `source` to copy.", _SIZE_SCHEMA),
+    Parameter("source_length", "The number of bytes to copy. By default, the rest of `source`.", _SIZE_SCHEMA),
 )
 _COMMIT_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
@@ -178,7 +192,7 @@ class UploadRoutes(RouteGroup):
                 headers=(_OFFSET, *_STATE_HEADERS),
             )
         },
-        raises=(errors.Conflict,),
+        raises=(errors.Conflict, errors.NotFound, errors.IsADirectory, errors.Pruned),
     )
     def stage_data(self, request: Request) -> PreparedWrite:
         name, offset = parse_upload_options(request.query)
@@ -188,11 +202,15 @@ class UploadRoutes(RouteGroup):
                 "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
             )
         sizes = None if text is None else _parse_batch_sizes(name, offset, text)
+        source = _parse_source(request)
         reject_encoded_body(request.headers)
         reject_content_range(request.headers)
 
         async def run() -> Response:
             uploads, write = self.service.uploads, parse_write_options(request)
+            if source is not None:
+                progress = await self.service.composer.stage_copy(name, normalize(path), source, write)
+                return Response(status=204, headers=_upload_progress_headers(progress))
             if sizes is None:
                 body = UploadBody(aiter(request.body), request.body.size, start=offset)
                 return Response(
@@ -282,6 +300,24 @@ class UploadRoutes(RouteGroup):
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.uploads.abort_by_name(request.path, write)
         return Response(status=204)
+
+
+def _parse_source(request: Request) -> Slice | None:
+    """Parse the parameters that select a range of a stored file as an upload's data. Raises InvalidRequest."""
+    query = request.query
+    if "source" not in query:
+        if any(f"source_{field}" in query for field in ("revision", "version", "offset", "length")):
+            raise InvalidRequest("query parameters that start with 'source_' require source=PATH")
+        return None
+    if request.body.size != 0 or "offset" in query or "sizes" in query:
+        raise InvalidRequest("query parameter 'source' cannot be combined with a request body, 'offset' or 'sizes'")
+    return Slice(
+        normalize(query.get("source")),
+        offset=query.get("source_offset") or 0,
+        length=query.get("source_length"),
+        revision=query.get("source_revision"),
+        version=query.get("source_version") if "source_version" in query else msgspec.UNSET,
+    )
 
 
 def _parse_batch_sizes(name: str, offset: int, text: str) -> list[int]:

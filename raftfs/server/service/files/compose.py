@@ -20,7 +20,7 @@ from raftfs.server.service.authorization import has_role, require_role, require_
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.patch_compaction import PatchCompactor, may_be_due_after, patch_series_fill_ratio
 from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
-from raftfs.server.service.files.uploads import UploadService
+from raftfs.server.service.files.uploads import UploadProgress, UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import without_in_place
 from raftfs.server.state import (
@@ -78,6 +78,36 @@ class FileComposer:
             result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
         await self._proposer.await_ack_all_if_requested(write, result)
         return result
+
+    async def stage_copy(self, name: str, path: str, source: Slice, write: WriteOptions) -> UploadProgress:
+        """Copy a slice into the named upload, which then holds its chunks. An upload that already has the slice's
+        length is left alone, since it may be in use. Raises the errors of ``compose``."""
+        uploads = self._uploads
+        require_role("put", path)
+        async with uploads.take_exclusive_access(name), uploads.acquire_upload_slot(write):
+            await self._proposer.read_barrier_as_leader(write)
+            await uploads.verifier.verify([name], write)
+            with self._reader.transaction():
+                copied = self._resolve_part(source, [], write)
+                earlier = self._reader.find_upload(name)
+            if earlier is not None and earlier.offset == copied.stop - copied.start:
+                return uploads.peek_progress(name)
+            if earlier is not None:
+                await self._proposer.propose(UploadAbort(earlier.id), timeout_s=write.timeout_s)
+            await self._copy_to_new_upload(name, path, copied, write)
+            return uploads.peek_progress(name)
+
+    async def _copy_to_new_upload(self, name: str, path: str, copied: SourceRange, write: WriteOptions) -> None:
+        await self._compact_patched_sources([copied], self._proposer.timeout_s(write.timeout_s))
+        async with self._sender.memory.hold(3 * limits.CHUNK_BYTES):
+            upload = await self._uploads.start(path, write, name)
+            try:
+                await self._copier.copy_to_upload(upload, [copied], write, limits.COMPOSE_WRITTEN_BYTES_MAX)
+                if self._uploads.peek_progress(name).offset != copied.stop - copied.start:
+                    raise Conflict("the source was deleted while it was being copied", outcome="not_applied")
+            except BaseException:
+                self._uploads.abort(upload)
+                raise
 
     async def _try_patch_without_barrier(
         self, command: CommitFile, parts: Sequence[ComposePart], request_hash: bytes, write: WriteOptions

@@ -1,0 +1,77 @@
+"""The upload names from which the leader can tell that nobody will resume an upload.
+
+A *private* upload is known only to the process that sends it, its *owner*. The owner renews it while it needs it, and
+the leader aborts it soon after the renewals stop. Releases that do not know these names let it expire like any other.
+
+An S3 multipart upload consists of several uploads, which are named after its id:
+
+- ``s3u-ID``: the multipart upload itself, with the metadata of the future object
+- ``s3b-ID-NUMBER-RANDOM``: the data of a part, which is private until its record exists
+- ``s3p-ID-NUMBER-RANDOM``: the record of that part, with its checksums; the newest one for each number wins
+
+Gateways before 0.3.1 name the data ``s3b-ID-RANDOM``, unrelated to its record.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from typing import Final, NamedTuple, Self
+
+MULTIPART_ID: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
+"""The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
+
+_OWNER: Final = re.compile(r"raftfs-tmp-[0-9a-f]{24}")
+_PART: Final = re.compile(rf"s3[bp]-({MULTIPART_ID.pattern})-([0-9]{{5}})-([0-9a-f]{{16}})")
+_OLDER_PART_DATA: Final = re.compile(rf"s3b-({MULTIPART_ID.pattern})-[0-9a-f]{{16}}")
+
+
+def make_owner() -> str:
+    """Return the prefix for a group of private uploads. It is a valid upload name, and renewing it renews them all."""
+    return f"raftfs-tmp-{secrets.token_hex(12)}"
+
+
+def make_private_name(owner: str) -> str:
+    return owner + secrets.token_urlsafe(16)
+
+
+def private_owner(name: str) -> str | None:
+    """Return the prefix from ``make_owner`` with which an upload's name starts, if any."""
+    match = _OWNER.match(name)
+    return None if match is None else match[0]
+
+
+def multipart_name(multipart_id: str) -> str:
+    return f"s3u-{multipart_id}"
+
+
+def multipart_id_of_part(name: str) -> str | None:
+    """Return the id of the multipart upload if the name is that of a part's data or record."""
+    match = _PART.fullmatch(name) or _OLDER_PART_DATA.fullmatch(name)
+    return None if match is None else match[1]
+
+
+class PartNames(NamedTuple):
+    """The names of the uploads for one attempt to send a part of a multipart upload."""
+
+    multipart_id: str
+    number: int
+    attempt: str
+
+    @classmethod
+    def make(cls, multipart_id: str, number: int) -> Self:
+        return cls(multipart_id, number, secrets.token_hex(8))
+
+    @classmethod
+    def parse(cls, name: str) -> Self | None:
+        """Return the names of a part, given that of its data or record."""
+        match = _PART.fullmatch(name)
+        return None if match is None else cls(match[1], int(match[2]), match[3])
+
+    @property
+    def data(self) -> str:
+        return f"s3b-{self.multipart_id}-{self.number:05}-{self.attempt}"
+
+    @property
+    def record(self) -> str:
+        return f"s3p-{self.multipart_id}-{self.number:05}-{self.attempt}"
