@@ -12,6 +12,7 @@ from typing import Any, Final
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.options import Options
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
+from raftfs.http.monitoring.audit import UnauthorizedByGateway
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.tokens import digest_of
 
@@ -61,7 +62,7 @@ class CallerAuthenticator:
         _caller_token.set(None)
         # The nodes would otherwise authorize a caller without a token by the gateway's own certificate.
         if self._has_client_cert and await self.has_access_control():
-            raise Unauthorized("authentication required: use an access token as the password")
+            raise UnauthorizedByGateway("authentication required: use an access token as the password")
         return ""
 
     async def verify(self, authorization: str) -> None:

@@ -136,6 +136,11 @@ class _AnonymousTransport(_GatewayTransport):
         return super().start_read(method, f"{target}?public=true", byte_range, on_response)
 
 
+class _ProbeTransport(_AnonymousTransport):
+    def _build_headers(self, request: Request) -> dict[str, str]:
+        return {**super()._build_headers(request), header_names.PROBE: "true"}
+
+
 class _S3KeyTransport(_GatewayTransport):
     def __init__(self, options: Options, key_digest: bytes) -> None:
         super().__init__(options)
@@ -451,6 +456,15 @@ class AnonymousClient(GatewayClient):
     @cached_property
     def _transport(self) -> _GatewayTransport:
         return _AnonymousTransport(self.options)
+
+
+class PublicAccessProbe(GatewayClient):
+    """Finds out what an ``AnonymousClient`` could read. It has the gateway's credentials, so that the nodes do not log
+    a negative result as a denied request."""
+
+    @cached_property
+    def _transport(self) -> _GatewayTransport:
+        return _ProbeTransport(self.options)
 
     async def has_public_acl(self, path: str, scope: AclScope) -> bool:
         """Return True if an ACL lets anyone read the path; bucket policies and shares without listing do not count.

@@ -12,6 +12,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
 from raftfs.http.error_disclosure import Disclosure, redact_error
 from raftfs.http.fast_path import FastPathHandler
+from raftfs.http.monitoring import audit
 from raftfs.http.request import Request
 from raftfs.http.response import EndlessResponse, Response, problem_response
 from raftfs.http.server import HttpServer
@@ -45,6 +46,8 @@ class _GatewayDispatcher(RequestDispatcher):
         try:
             await self._verify_scraper(request.headers.get("Authorization", ""))
         except RaftfsError as error:
+            if isinstance(error, audit.UnauthorizedByGateway):
+                audit.log_gateway_denial(request, "/", error.status, is_authenticated=False)
             return problem_response(redact_error(error, Disclosure.REQUEST_ERRORS), write=False)
         return self._app.metrics.scrape_response(request.headers.get("Accept", ""))
 

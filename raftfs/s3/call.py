@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits, paths
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient
+from raftfs.client.gateway_client import AnonymousClient, GatewayClient, PublicAccessProbe
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
 from raftfs.http.proxies import is_forwarded_from_https
@@ -64,10 +64,11 @@ class S3Call:
     def __init__(
         self, request: S3Request, store: GatewayClient, anonymous_store: AnonymousClient, signer: Signer, payload: str,
         buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient,
+        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient, probe: PublicAccessProbe,
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
         self.anonymous_store, self.receivers, self.gateway_store = anonymous_store, receivers, gateway_store
+        self.probe = probe
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
         self.writes_public = False  # whether the version that this request creates gets the public flag
@@ -96,6 +97,16 @@ class S3Call:
         other = copy(self)
         other.store = self.gateway_store
         return other
+
+    async def fetch_grants(self) -> list[Grant]:
+        """Return the key's current grants. This counts as a use of the key and against its rate limit, and fails if the
+        key is revoked."""
+        identity = await self.store.whoami()
+        owner = identity.person or identity.name
+        if owner and owner != self._signer.access_key:  # the nodes' audit records also name both
+            self.request.client.name = owner
+            self.request.client.token = self._signer.access_key
+        return identity.grants
 
     def reject_unsupported_headers(self) -> None:
         """Raise S3Error if the ACL, storage class or expected owner in the headers is not supported."""
@@ -173,6 +184,8 @@ class S3Call:
     async def not_found_error(self, code: str = "NoSuchKey", bucket: str | None = None) -> S3Error:
         """Return NoSuchBucket if ``bucket`` (default: the request's) does not exist, otherwise the error ``code``."""
         bucket = self.bucket if bucket is None else bucket
+        if self._has_no_grant_in(bucket_path(bucket)):  # the node would log the lookup as another denial
+            return S3Error(code, Key=self.key)
         try:
             exists = (await self.store.stat(bucket_path(bucket))).type == "directory"
         except errors.NotFound:
@@ -187,6 +200,12 @@ class S3Call:
         if not exists:
             return S3Error("NoSuchBucket", BucketName=bucket)
         return S3Error(code, Key=self.key)
+
+    def _has_no_grant_in(self, path: str) -> bool:
+        """Return True if the call uses a restricted key that has no permission at, above or below the path."""
+        if self.grants is None or self.store in (self.gateway_store, self.anonymous_store, self.probe):
+            return False
+        return not any(paths.is_inside(path, one.prefix) or paths.is_inside(one.prefix, path) for one in self.grants)
 
     async def require_bucket(self) -> None:
         """Raise NoSuchBucket if the bucket does not exist."""

@@ -39,7 +39,7 @@ from raftfs.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request
 
 _T = TypeVar("_T")
 CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
-Resume: TypeAlias = Callable[[http.Request, Continuation], Awaitable[Response]]
+Resume: TypeAlias = Callable[[http.Request, S3Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
     "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
@@ -76,7 +76,7 @@ class S3FastWrites:
         if finish is None:
             return None
         self._slow_call_timer.add(call, raw.clock())
-        return partial(self._resume, raw, finish)
+        return partial(self._resume, raw, s3_call.request, finish)
 
     def _verify_if_eligible(self, raw: http.Request) -> S3Call | None:
         request = S3Request(raw, self._domains)

@@ -18,7 +18,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.header_names import quote_detail
-from raftfs.s3 import anonymous_writes, cors
+from raftfs.s3 import anonymous_writes, audit, cors
 from raftfs.s3.admin.routes import AdminApi
 from raftfs.s3.auth import signature_v2, signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
@@ -32,7 +32,7 @@ from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.operations import authorization, buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
-from raftfs.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, node_error, to_s3_error
 from raftfs.s3.protocol.request import PAYLOAD_HASH, S3Request, is_bucket_name, new_request_id
 
 log = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ class _FastPathsByMethod(NamedTuple):
 class S3Gateway:
     """The HTTP application that serves S3 requests from a cluster. ``deadline_s`` limits the duration of a request."""
 
-    has_audit_log = False
+    has_audit_log = False  # the nodes log changes; ``s3.audit`` logs the denials that they do not see
 
     def __init__(
         self,
@@ -95,8 +95,12 @@ class S3Gateway:
                 raise
             failure = _as_s3_error(raw, error)
             if failure.code == "InvalidAccessKeyId" and request is not None and sts.has_expired_session_token(request):
-                failure = S3Error("ExpiredToken")
+                failure = node_error("ExpiredToken") if failure.is_from_node else S3Error("ExpiredToken")
+            if request is not None:
+                request.reported_errors.append(failure)
             response = _error_response(raw, failure, id)
+        if request is not None and request.reported_errors:
+            audit.log_denials(raw, request, self._keys)
         await _handle_unread_body(raw, response)
         if request is not None and "Origin" in request.headers:
             with suppress(S3Error):  # the request has been handled; without these headers, browsers deny access
@@ -104,14 +108,17 @@ class S3Gateway:
         response.headers["x-amz-request-id"] = id
         return response
 
-    async def _resume_write(self, raw: http.Request, finish: Continuation) -> Response:
+    async def _resume_write(self, raw: http.Request, request: S3Request, finish: Continuation) -> Response:
         """Complete a write that the fast path has sent. It may have been applied, so it is not checked again."""
         id = new_request_id()
         try:
             with collecting_stamps():
                 response = await finish()
         except Exception as error:
-            response = _error_response(raw, _as_s3_error(raw, error), id)
+            failure = _as_s3_error(raw, error)
+            request.reported_errors.append(failure)
+            audit.log_denials(raw, request, self._keys)
+            response = _error_response(raw, failure, id)
         await _handle_unread_body(raw, response)
         response.headers["x-amz-request-id"] = id
         return response
@@ -165,6 +172,7 @@ class S3Gateway:
         signer = await self._authenticate(
             lambda secret_of: signature_v4.authenticate_sts(request, body, secret_of, now)
         )
+        request.client.name = signer.access_key
         return self._keys.client_for_key(signer.access_key, signer.secret)
 
     async def _handle_anonymous(self, request: S3Request) -> Response:
@@ -195,17 +203,18 @@ class S3Gateway:
             return await operation.handler(call)
         except S3Error as error:
             if error.code == "InvalidAccessKeyId":  # the nodes require a token for this path
-                raise S3Error("AccessDenied") from None
+                raise node_error("AccessDenied") from None
             raise
 
     def _build_request_context(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
         request.claim_connection_share("anyone" if signer is ANONYMOUS_SIGNER else f"key {signer.access_key}")
+        request.client.name = signer.access_key
         anonymous = self._keys.anonymous_store
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
         defer = self._run_cleanup_in_background
         return S3Call(
             request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers,
-            self._keys.gateway_store,
+            self._keys.gateway_store, self._keys.probe,
         )  # fmt: skip
 
     async def _handle_health_check(self, path: str) -> Response:
@@ -218,6 +227,7 @@ class S3Gateway:
         return Response(b"ok\n", content_type="text/plain; charset=utf-8")
 
     async def _handle_post_form(self, request: S3Request, now: datetime) -> Response:
+        request.operation = "PostObject"
         form = post_forms.PostForm(request)
         await form.read_fields()
         scheme = signature_v2 if "awsaccesskeyid" in form.fields else signature_v4

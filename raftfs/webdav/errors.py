@@ -7,6 +7,7 @@ from typing import Final
 
 from raftfs import errors
 from raftfs.errors import RaftfsError
+from raftfs.http.monitoring.audit import UnauthorizedByGateway
 
 _STATUS_OVERRIDES: Final[tuple[tuple[type[RaftfsError], int, str], ...]] = (
     (errors.QuotaExceeded, 507, "quota-not-exceeded"),
@@ -23,6 +24,7 @@ class DavError(Exception):
     def __init__(self, status: int, detail: str = "", condition: str = "", hrefs: Sequence[str] = ()) -> None:
         super().__init__(detail)
         self.headers = dict[str, str]()
+        self.is_from_store = False  # translated from an error of the store, which has audited the request
         self.status, self.detail, self.condition, self.hrefs = status, detail, condition, hrefs
 
 
@@ -31,6 +33,7 @@ def from_store_error(error: RaftfsError) -> DavError:
         if isinstance(error, kind):
             return DavError(status, error.detail, condition)
     found = DavError(error.status, error.detail)
+    found.is_from_store = not isinstance(error, UnauthorizedByGateway)
     if isinstance(error, errors.RangeNotSatisfiable) and error.size is not None:
         found.headers["Content-Range"] = f"bytes */{error.size}"
     return found

@@ -6,13 +6,15 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final
+from urllib.parse import unquote
 
 from raftfs import http
 from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.http.encoding import quote_path
-from raftfs.errors import RaftfsError
+from raftfs.errors import RaftfsError, TooManyRequests, Unauthorized
 from raftfs.http import HttpMetrics, RequestBody, Response
 from raftfs.http.host_names import AllowedHosts
+from raftfs.http.monitoring import audit
 from raftfs.webdav import locking, reading, writing, xml
 from raftfs.webdav.call import DavRequest
 from raftfs.webdav.errors import DavError, from_store_error
@@ -39,7 +41,7 @@ class WebdavGateway:
     """The HTTP application of the WebDAV server. Unless the cluster has access control, it rejects requests whose host
     name is not in ``hosts``. If ``hosts`` is None, every host name is accepted."""
 
-    has_audit_log = False
+    has_audit_log = False  # the nodes log changes; ``_log_denial`` logs the denials that they do not see
 
     def __init__(self, auth: CallerAuthenticator, deadline_s: float, hosts: AllowedHosts | None = None) -> None:
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
@@ -50,10 +52,11 @@ class WebdavGateway:
         """Handle a request, converting errors into responses. Raises ConnectionError."""
         try:
             response = await self._dispatch(request)
-        except DavError as error:
-            response = _error_response(request, error)
-        except RaftfsError as error:
-            response = _error_response(request, from_store_error(error))
+        except (DavError, RaftfsError) as error:
+            failure = error if isinstance(error, DavError) else from_store_error(error)
+            if failure.status in (401, 403) and not failure.is_from_store:
+                await self._log_denial(request, failure.status)
+            response = _error_response(request, failure)
         except ConnectionError:
             raise
         except Exception:
@@ -80,8 +83,21 @@ class WebdavGateway:
             and not await self._hosts.is_host_allowed(host)
             and not await self._auth.has_access_control()
         ):
-            raise self._hosts.rejection_error(host)
+            raise DavError(403, self._hosts.rejection_error(host).detail)
         return await handler(DavRequest(request, self._auth.store, self._locker, caller, self._space))
+
+    async def _log_denial(self, request: http.Request, status: int) -> None:
+        if status == 403:
+            try:
+                identity = await self._auth.store.whoami()
+            except (Unauthorized, TooManyRequests):  # the node has now logged this caller
+                return
+            except RaftfsError:
+                pass  # a record without the name is better than none
+            else:
+                request.client.name = identity.person or identity.name or ""
+        path = unquote(request.target.partition("?")[0])
+        audit.log_gateway_denial(request, path, status, is_authenticated=status == 403)
 
 
 async def _drain_short_body(body: RequestBody) -> None:

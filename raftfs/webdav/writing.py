@@ -197,7 +197,9 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
     except AlreadyExists as error:
         raise DavError(412, error.detail) from None
     except (Conflict, InvalidRequest) as error:  # a copy into itself, or one with too many entries
-        raise DavError(403, error.detail) from None
+        rejection = DavError(403, error.detail)
+        rejection.is_from_store = True
+        raise rejection from None
     if moves:
         await call.locker.try_release(locks.locks_at_or_below(call.path))
     return Response(status=201 if existing is None else 204)

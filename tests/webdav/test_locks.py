@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -37,12 +38,19 @@ def test_exclusive_lock_applies_on_all_servers(
     assert cluster.fs.read(path) == b"4"
 
 
-def test_lock_token_cannot_be_used_by_another_user(drive: DavClient, folder: str, cluster: DavCluster) -> None:
+def test_lock_token_cannot_be_used_by_another_user(
+    drive: DavClient, folder: str, cluster: DavCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     path, password = f"{folder}/f", cluster.fs.token_create(f"colleague{folder[1:]}", ["writer:/"])
     token, colleague = drive.lock(path), DavClient(drive.url, password)
     assert token.encode() in colleague("PROPFIND", path, Depth="0").body, "it is no secret"
     assert colleague("PUT", path, "x", If=f"(<{token}>)").status == 423
+    caplog.set_level(logging.INFO, logger="raftfs.audit")
     assert colleague("UNLOCK", path, Lock_Token=f"<{token}>").status == 403
+    assert DavClient(drive.url)("GET", path).status == 401
+    records = [record.audit for record in caplog.records if record.name == "raftfs.audit"]
+    denials = [(one.get("caller"), one["route"], one["paths"]) for one in records if one["status"] >= 400]
+    assert denials == [(f"colleague{folder[1:]}", "webdav", [path]), (None, "files", [path])]
     assert colleague("LOCK", path, If=f"(<{token}>)").status == 412
 
 

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftfs.client.http.encoding import content_headers
+from raftfs.errors import Forbidden
 from raftfs.net.headers import BUCKET_STAMP, ENTRY_HEADERS, PUBLIC, VERSION_ID
 from raftfs.net.local_reads import LocalResponse
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
@@ -52,6 +53,11 @@ class PendingRequest:
     @property
     def node(self) -> str:
         return self._connection.node
+
+    @property
+    def was_forbidden(self) -> bool:
+        """True if the node has responded with 403, and ``wait`` has not been called."""
+        return isinstance(self._result, FramedResponse) and self._result.status == Forbidden.status
 
     def _deliver(self, result: FramedResponse | Exception) -> None:
         # The callback refers to this object, and the cycle would keep the response in memory until a collection.

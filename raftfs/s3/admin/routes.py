@@ -97,6 +97,8 @@ class AdminApi:
             failure = _translate(error)
         except (AdminError, S3Error) as error:
             failure = error
+        if isinstance(failure, S3Error):
+            request.reported_errors.append(failure)
         body = {"Code": failure.code, "Message": failure.message, "Resource": request.path, "RequestId": request_id}
         return json_response(body, status=failure.status)
 
@@ -112,7 +114,7 @@ class AdminApi:
         if route is None:
             raise _unsupported_route_error(name)
         # The nodes authorize each call. This check only keeps revoked and unauthorized keys from causing derivations.
-        grants = (await call.store.whoami()).grants
+        grants = await call.fetch_grants()
         is_admin = permissions.allows(grants, "admin", paths.ROOT)
         if route.needs_admin and not is_admin:
             raise S3Error("AccessDenied", "This request requires admin:/, which the policy consoleAdmin grants")

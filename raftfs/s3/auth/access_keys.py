@@ -9,7 +9,13 @@ import weakref
 from functools import partial
 from typing import Final
 
-from raftfs.client.gateway_client import AnonymousClient, AnonymousWriterClient, GatewayClient, S3KeyClient
+from raftfs.client.gateway_client import (
+    AnonymousClient,
+    AnonymousWriterClient,
+    GatewayClient,
+    PublicAccessProbe,
+    S3KeyClient,
+)
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
 from raftfs.models import KeyRestriction
@@ -50,7 +56,9 @@ class AccessKeyCache:
         self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
         self.anonymous_store = create_client_ignoring_env(AnonymousClient, dataclasses.replace(options, token=None))
+        self.probe = PublicAccessProbe.from_options(options)
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
+        self._seen_ids: set[str] = set()  # of keys that exist or have existed
         self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
         self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
         self._has_credentials = options.token is not None or options.cert is not None
@@ -62,6 +70,11 @@ class AccessKeyCache:
     @property
     def endpoints(self) -> tuple[str, ...]:
         return self._options.endpoints
+
+    @property
+    def nodes_have_audit_log(self) -> bool:
+        """Only nodes with access control have one. Until the first check, credentials imply that they do."""
+        return self._has_credentials and (self.nodes_check_tokens or self._auth_checked_s is None)
 
     async def get_secret(self, access_key: str) -> str | None:
         """Return the key's secret, or None for an unknown key. The cache is used only if the nodes check keys."""
@@ -98,6 +111,9 @@ class AccessKeyCache:
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
         self._secrets[access_key] = now_s, key.secret
+        if len(self._seen_ids) >= _CACHED_KEYS_MAX:
+            self._seen_ids.clear()
+        self._seen_ids.add(access_key)
         token = s3_token(key.secret, access_key if key.chosen else None)
         known = self._keys.setdefault((access_key, key.secret), _Key(token))
         known.token, known.read_s = token, time.monotonic()
@@ -128,6 +144,10 @@ class AccessKeyCache:
         if cached is not None and (time.monotonic() - cached[0] < _CACHE_TTL_S or access_key in self._reads_in_flight):
             return cached[1]  # while one request refreshes the secret, the others use the stale one
         return None
+
+    def has_seen(self, access_key: str) -> bool:
+        """Return True if this is the ID of a key that the gateway has looked up, even if it is no longer valid."""
+        return access_key in self._seen_ids
 
     def client_for_key(self, access_key: str, secret: str) -> GatewayClient:
         """Return the client of a key whose secret came from this cache."""
@@ -161,5 +181,6 @@ class AccessKeyCache:
             task.cancel()
         await asyncio.gather(*reads, return_exceptions=True)
         stores = [store for key in self._keys.values() for store in key.stores.values()]
-        for store in (self.gateway_store, self.anonymous_store, *self._anonymous_writers.values(), *stores):
+        stores += self._anonymous_writers.values()
+        for store in (self.gateway_store, self.anonymous_store, self.probe, *stores):
             await store.close()

@@ -34,7 +34,7 @@ async def get_acl(call: S3Call) -> Response:
     grants = [
         (f'{_XSI_TYPE}="CanonicalUser"', f"<ID>{OWNER_ID}</ID><DisplayName>{OWNER_ID}</DisplayName>", "FULL_CONTROL")
     ]
-    if not _is_noncurrent(entry) and await call.anonymous_store.has_public_acl(entry.path, scope):
+    if not _is_noncurrent(entry) and await call.probe.has_public_acl(entry.path, scope):
         grants.append((f'{_XSI_TYPE}="Group"', f"<URI>{_ALL_USERS_URI}</URI>", "READ"))
     listed: list[xml.Value] = [{"Grantee": "", "Permission": permission} for *_, permission in grants]
     response = xml_response("AccessControlPolicy", {"Owner": OWNER_ELEMENT, "AccessControlList": {"Grant": listed}})

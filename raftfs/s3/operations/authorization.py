@@ -8,10 +8,12 @@ then lends the operation its own token for those lookups (``S3Call.for_lookups``
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftfs import paths, permissions
+from raftfs import errors, paths, permissions
 from raftfs.buckets import NULL_ID
+from raftfs.client.http.pending_request import PendingRequest
 from raftfs.http import Response
 from raftfs.models import Grant, KeyRestriction
 from raftfs.s3.call import PUBLIC_READ, S3Call, directory_for_key_prefix
@@ -95,8 +97,7 @@ async def authorize(call: S3Call, operation: str, restriction: KeyRestriction | 
     """Raise AccessDenied unless the key has the operation's actions. For a key with fixed roles, the nodes decide."""
     if restriction is None or (restriction == "actions" and operation in _PROBES):
         return
-    # This request counts against the key's rate limit, and fails if the key is revoked.
-    call.grants = (await call.store.whoami()).grants
+    call.grants = await call.fetch_grants()
     if operation in CHECKED_PER_ITEM:
         return
     for need in _needs(call, operation):
@@ -107,25 +108,43 @@ async def authorize(call: S3Call, operation: str, restriction: KeyRestriction | 
 
 async def read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) -> Response:
     """Handle a read that the key's own actions do not allow, as if it were unsigned. Raise ``denial`` if that fails."""
-    call.store = call.anonymous_store
+    pending = call.request.pending_read
     call.request.pending_read = None  # it was sent with the key's token
+    if isinstance(pending, PendingRequest) and pending.was_forbidden:  # the nodes allow public reads to any key
+        denial.is_from_node = True
+        raise denial
     try:
-        if operation.name in _WITH_PREFIX:  # a listing that must be empty would succeed without asking the nodes
-            prefix = call.request.query.get_text("prefix")
-            if directory_for_key_prefix(call.bucket, prefix) is None:
-                raise denial
-            await list_page(call, prefix, "/", "", 1)
+        call.store = call.probe
+        await _probe(call, operation.name, denial)
+        call.store = call.anonymous_store
         return await operation.handler(call)
+    except (errors.Unauthorized, errors.Forbidden):
+        raise denial from None
     except S3Error as error:
         if error.code in ("InvalidAccessKeyId", "AccessDenied"):
             raise denial from None
         raise
 
 
+async def _probe(call: S3Call, operation: str, denial: S3Error) -> None:
+    """Raise an error unless the read is public. A listing that must be empty would succeed without asking the nodes,
+    and the nodes would log any other read as a second denial."""
+    if operation in _WITH_PREFIX:
+        prefix = call.request.query.get_text("prefix")
+        if directory_for_key_prefix(call.bucket, prefix) is None:
+            raise denial
+        await list_page(call, prefix, "/", "", 1)
+        return
+    with suppress(errors.NotFound, errors.NotADirectory):
+        await call.store.stat(call.path if call.key else call.bucket_path)
+
+
 def _denial(need: _Need, grants: Sequence[Grant]) -> S3Error:
     granted = ", ".join(f"{grant.role}:{grant.prefix}" for grant in grants) or "no permissions"
     message = f"permission denied: this request requires {need.actions}:{need.path}, but the key has {granted}"
-    return S3Error("AccessDenied", message)
+    error = S3Error("AccessDenied", message)
+    error.denied_path = need.path
+    return error
 
 
 def _is_met(need: _Need, grants: Sequence[Grant]) -> bool:

@@ -87,9 +87,8 @@ class CopySourceObject:
 def _is_plus_a_space(request: S3Request) -> bool:
     """AWS decodes the copy source like a URL query, but MinIO like a path, so minio-js does not escape a plus. The user
     agent is not signed, and therefore does not count for presigned URLs."""
-    is_minio_sdk = request.header("User-Agent").startswith("MinIO ")
     is_presigned = "Signature" in request.query or "X-Amz-Signature" in request.query
-    return is_presigned or not is_minio_sdk
+    return is_presigned or not request.is_from_minio_client
 
 
 async def copy_object(call: S3Call) -> Response:

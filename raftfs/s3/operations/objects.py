@@ -67,7 +67,11 @@ async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending:
         written = await writing.put_buffered(call, new, WriteCondition(), pending)
     except S3Error as error:
         if error.code == "AccessDenied" and call.writes_public:
-            await public_access.require_acls_enabled(call)  # raises a more specific error, if there is one
+            try:
+                await public_access.require_acls_enabled(call)
+            except S3Error as more_specific:
+                more_specific.is_from_node = error.is_from_node
+                raise
         if error.code != "PreconditionFailed":
             raise
         await public_access.prepare_acl_before_write(call)  # the ACL is private, but a share covers the path

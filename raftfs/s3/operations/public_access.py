@@ -23,7 +23,7 @@ PRIVATE: Final = "private"
 
 async def is_public_path(call: S3Call, path: str) -> bool:
     """Return True if a share that counts as an ACL lets anonymous clients read the path, whether or not it exists."""
-    return await call.anonymous_store.has_public_acl(path, "shares")
+    return await call.probe.has_public_acl(path, "shares")
 
 
 def requested_acl(call: S3Call) -> str:

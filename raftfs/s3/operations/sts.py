@@ -23,7 +23,7 @@ from raftfs.models import Grant
 from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy
 from raftfs.models.iam_policy import policy_grants
 from raftfs.s3.protocol import xml
-from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.request import SESSION_TOKEN, S3Query, S3Request
 
 Authenticate: TypeAlias = Callable[[bytes], Awaitable[AsyncClient]]
@@ -77,11 +77,13 @@ async def respond(request: S3Request, store: AsyncClient, authenticate: Authenti
     try:
         action, result = await _dispatch(request, store, authenticate)
     except S3Error as error:
+        request.reported_errors.append(error)
         if error.code in _SIGNATURE_ERROR_CODES:
             failure = _StsError(_SIGNATURE_ERROR_CODES[error.code], error.message, error.status)
         else:
             failure = _StsError("ValidationError", error.message)
     except errors.RaftfsError as error:
+        request.reported_errors.append(to_s3_error(error))
         known = (each[1:] for each in _ERROR_CODES if isinstance(error, each[0]))
         code, status = next(known, ("InternalFailure", 500))
         failure = _StsError(code, error.detail, status)
@@ -107,6 +109,8 @@ async def _dispatch(request: S3Request, store: AsyncClient, authenticate: Authen
     form = await _read_form(request)
     parameters = S3Query(f"{request.query_text}&{form.decode('utf-8', 'surrogateescape')}")
     action = parameters.get_text("Action")
+    if action in (_ASSUME_ROLE, _WITH_WEB_IDENTITY):
+        request.operation = action
     if action == _ASSUME_ROLE:
         return action, await _assume_role(parameters, await authenticate(form))
     if action == _WITH_WEB_IDENTITY:

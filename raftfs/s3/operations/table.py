@@ -121,6 +121,7 @@ def find_operation(request: S3Request) -> S3Operation:
     is_copy = is_copy and subresource in ("", "uploadId")
     found = table.get((request.method, f"{subresource} copy".strip() if is_copy else subresource))
     if found is not None:
+        request.operation = found.name
         parameters.check_and_filter_request(request, found.name, subresource)
         return found
     if subresource and request.method in ("GET", "HEAD", "PUT", "POST", "DELETE"):

@@ -129,6 +129,8 @@ class S3Error(Exception):
         self.status, default = _ERROR_CODES[code]
         self.code, self.message, self.fields = code, message or default, fields
         self.headers: dict[str, str] = {}
+        self.is_from_node = False  # a node has rejected the request, and has written the audit record
+        self.denied_path = ""  # for the audit record, if it may differ from the request's path
         super().__init__(f"{code}: {self.message}")
 
 
@@ -136,7 +138,14 @@ def to_s3_error(error: RaftfsError) -> S3Error:
     if error.outcome == "unknown":
         return S3Error("InternalError", error.detail)
     code = next((code for kind, code in _STORE_ERROR_CODES if isinstance(error, kind)), "InternalError")
-    return S3Error(code, error.detail)
+    return node_error(code, error.detail)
+
+
+def node_error(code: str, message: str = "") -> S3Error:
+    """Return the S3 error for a request that a node has rejected."""
+    error = S3Error(code, message)
+    error.is_from_node = True
+    return error
 
 
 def invalid_range_error(size: int, requested: str = "") -> S3Error:

@@ -86,6 +86,10 @@ class S3Request:
         self.method, self.headers, self.body = raw.method, raw.headers, raw.body
         self.takes_sockets = raw.peer.supports_zero_copy
         self.claim_connection_share = raw.claim_connection_share
+        # For the audit log. Copies of the request share ``client`` and ``reported_errors``.
+        self.client = raw.client
+        self.operation = ""
+        self.reported_errors: list[S3Error] = []  # all that the response contains
         target = raw.target
         if not target.startswith("/") and (absolute := _URL_ORIGIN_PATTERN.match(target)):
             target = target[absolute.end() :] or "/"
@@ -131,6 +135,11 @@ class S3Request:
         if len(values) == 1:
             return values[0]
         return ",".join(dict.fromkeys(values))
+
+    @property
+    def is_from_minio_client(self) -> bool:
+        """True for ``mc`` and MinIO's SDKs."""
+        return self.header("User-Agent").startswith("MinIO ")
 
     def without_headers(self, prefix: str) -> S3Request:
         """Return a copy without the headers whose names start with ``prefix``."""

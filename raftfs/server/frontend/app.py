@@ -42,7 +42,7 @@ class FrontendApp:
         self.metrics = HttpMetrics()
         self.deadline_s = deadline_s
         # The audit log records requests that the frontend rejected or could not forward. Nodes log the rest.
-        self.has_audit_log = forwarder.requires_auth
+        self.has_audit_log = True
         self._forwarder = forwarder
         self._rate_limiter = AddressRateLimiter(requests_per_s)
         self._hosts = hosts
@@ -101,6 +101,7 @@ class FrontendApp:
             return None  # the dashboard prompts for a token itself
         if response.status != 200:
             self._accepted_callers.discard(credentials)
+            request.relayed = True  # the node has logged the rejection
             return response
         self._accepted_callers.add(credentials)
         return None

@@ -101,6 +101,7 @@ class Forwarder:
             else:
                 self.directory.note_success(node)
             if response.status < 500:
+                request.relayed = True
                 return await self._relay_response(request, response)
             with contextlib.suppress(*ATTEMPT_ERRORS):
                 last = await buffer_response(request, response)

@@ -10,12 +10,15 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, errors
+from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import Request, Response
 from raftfs.net.tokens import make_token, read_or_create_token
+from raftfs.server.frontend import Frontend
 from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Grant, UploadAbort, UploadBegin, UploadChunk
 from raftfs.server.state.commands import ChunkRef, CommitFile
+from tests.support.ports import free_address
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
@@ -351,6 +354,25 @@ async def test_audit_log_records_changes_and_rejections(
     assert "status=401" in unknown
     assert token not in caplog.text
     assert ROOT not in caplog.text
+
+
+async def test_rejection_through_a_frontend_has_one_audit_record(
+    cluster: InProcessCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, logger="raftfs.audit")
+    token = await new_token(cluster.urls[0], "ci", "writer:/mine")
+    async with Frontend(FrontendConfig(listen=free_address(), nodes=cluster.urls)) as frontend:
+        for method, target, credential, headers in (
+            ("GET", "/v1/files/theirs/f", token, {}),
+            ("GET", "/v1/dirs/theirs", token, {}),
+            ("DELETE", "/v1/files/theirs/f", token, {}),
+            ("GET", "/metrics", make_token(), {}),
+            ("DELETE", "/v1/files/mine/f", token, {"Origin": "https://a.example"}),  # the frontend decides
+        ):
+            caplog.clear()
+            status = (await send(frontend.url, method, target, credential, **headers)).status
+            assert status in (401, 403)
+            assert [one.audit["status"] for one in caplog.records if one.name == "raftfs.audit"] == [status], target
 
 
 async def test_client_reloads_validates_and_does_not_leak_tokens(cluster: InProcessCluster, tmp_path: Path) -> None:

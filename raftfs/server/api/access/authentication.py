@@ -51,6 +51,7 @@ class Authenticator:
             return await handler(request)
         caller = await self._authenticate(request)
         _record_for_audit(request, caller)
+        request.is_probe = _is_public_access_probe(request, caller)
         request.claim_connection_share(caller.name)
         return await run_as_caller(self._access, caller, request, handler)
 
@@ -197,6 +198,13 @@ def _record_for_audit(request: Request, caller: Caller) -> None:
     request.client.name, request.client.touched = caller.name, caller.touched
     if (token := caller.record) is not None and (token.person is not None or token.is_temporary):
         request.client.token = token.name
+
+
+def _is_public_access_probe(request: Request, caller: Caller) -> bool:
+    """Only a caller who may read everything anyway can keep a request out of the audit log in this way."""
+    if header_names.PROBE not in request.headers or request.write or request.route not in _PUBLIC_ROUTES:
+        return False
+    return caller.has_role("admin", ROOT)
 
 
 def describe_public_read(request: Request) -> PublicRead:

@@ -117,6 +117,7 @@ class TokenRoutes(RouteGroup):
     )
     async def create(self, request: Request, write: WriteOptions, body: TokenRequest) -> Response:
         request.subject = body.name
+        request.permission_changes = {"grants": [f"{grant.role}:{grant.prefix}" for grant in body.grants]}
         digest = None if body.sha256 is None else bytes.fromhex(body.sha256)
         chosen_digest = None if body.s3_secret is None else _chosen_key_digest(body.name, body.s3_secret)
         is_secret_chosen = chosen_digest is not None and digest in (None, chosen_digest)

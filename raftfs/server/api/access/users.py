@@ -69,6 +69,8 @@ class UserRoutes(RouteGroup):
     )
     async def set(self, request: Request, write: WriteOptions, body: models.UserRequest) -> Response:
         name = request.path
+        if body.policies is not None:
+            request.permission_changes = {"policies": body.policies}
         command = SetUser(
             name,
             secret=None if body.secret is None else _chosen_secret(name, body.secret),
@@ -91,6 +93,8 @@ class UserRoutes(RouteGroup):
         raises=(NotFound, UpgradeUnfinished),
     )
     async def change_policies(self, request: Request, write: WriteOptions, body: models.AttachmentRequest) -> Response:
+        changes = {"attach": body.attach, "detach": body.detach}
+        request.permission_changes = {field: names for field, names in changes.items() if names}
         user = self._find(request.path)
         before = frozenset(() if user is None else user.policies or ())
         command = SetUser(request.path, attach=body.attach, detach=body.detach, built_in=_built_in_among(body.attach))
