@@ -5,16 +5,15 @@ usage: python -m tests.recorders.format_5_log
 
 from __future__ import annotations
 
-import gzip
 import random
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import msgspec
 from blake3 import blake3
 
-from raftfs.disk.file_attributes import S3_VERSIONING
+from raftfs.buckets import VERSIONING_KEY
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
@@ -23,7 +22,7 @@ from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention
 from tests.recorders.random_commands import DAY_MS, HOUR_MS, RandomCommands
 from tests.server.state.driver import Driver, chunk
-from tests.server.state.recorded_logs import FORMAT_5_LOG, RecordedEntry, hash_rows
+from tests.server.state.recorded_logs import RecordedEntry, hash_rows, log_path, write_log
 
 START_MS = 20_000 * DAY_MS + 20 * HOUR_MS
 RANDOM_ENTRIES = 4000
@@ -32,8 +31,8 @@ ENTRIES_PER_ROW_HASH = 250
 
 
 class Recorder(Driver):
-    def __init__(self, path: Path) -> None:
-        super().__init__(path, StateMachine)
+    def __init__(self, path: Path, open_machine: Callable[[Path], StateMachine] = StateMachine) -> None:
+        super().__init__(path, open_machine)
         self.now_ms = START_MS
         self.entries: list[RecordedEntry] = []
 
@@ -61,6 +60,12 @@ class Recorder(Driver):
             self.now_ms = min(end_ms, self.now_ms + HOUR_MS)
             self.must(c.Prune())
 
+    def enable_versioning(self, bucket: str) -> None:
+        self.must(c.SetMetadata(bucket, {VERSIONING_KEY: "Enabled"}))
+
+    def newest_queued_erasure(self) -> int:
+        return self.reader.run_query(lambda db: db.execute("SELECT max(id) FROM erasure_queue").fetchone()[0])
+
     def expire(self, top: str, paths: list[str]) -> None:
         """Nominate all of ``paths``, so that the state machine has to decide which are due."""
         files = [c.SourceFile(path, stat.revision) for path in paths if (stat := self.reader.stat(path))]
@@ -74,7 +79,7 @@ def record_rule(log: Recorder, rule: LifecycleRule, *waits_ms: int, is_versioned
     top = f"/{rule.id}"
     log.must(c.MakeDirectory(top))
     if is_versioned:
-        log.must(c.SetMetadata(top, {S3_VERSIONING: "Enabled"}))
+        log.enable_versioning(top)
     log.must(c.SetLifecycle(top, [rule]))
     paths = [f"{top}/{name}" for name in ("4", "5", "6", "logs/a/old", "kept/old", "tag", "tags", "busy", "deleted")]
     for path, size in zip(paths, (4, 5, 6, 5, 5), strict=False):
@@ -145,7 +150,7 @@ def record_erasure_and_compaction(log: Recorder) -> None:
     log.must(c.CompactAppends(content, 100, c.ChunkRef(blake3(b"end").digest(), 3)))
     log.must(c.Forget("/erased", [log.stat("/erased").revision]))
     log.must(c.TruncateContent(content, 100))
-    log.must(c.Erase([], [1], seal=True))
+    log.must(c.Erase([], [log.newest_queued_erasure()], seal=True))
     source = c.SourceFile("/erased", log.stat("/erased").revision)
     log.must(c.PatchFile(c.CommitFile("/erased", 100, sources=[source]), [c.Patch(5, b"new")]))
     log.must(c.CompactPatches(log.reader.open("/erased").content, upload(100)))
@@ -160,7 +165,7 @@ def main() -> None:
         commands = RandomCommands(log, random.Random(5))
         while len(log.entries) < RANDOM_ENTRIES:
             commands.apply_entry()
-        FORMAT_5_LOG.write_bytes(gzip.compress(msgspec.msgpack.encode(log.entries), mtime=0))
+        write_log(log_path(5), log.entries)
         print(log.machine.state_hash.hex())
 
 

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from raftfs.disk.file_attributes import S3_VERSIONING
+from raftfs.buckets import VERSIONING_KEY
 from raftfs.server.state import commands as c
 from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -133,7 +133,7 @@ class RandomCommands:
             (5, lambda: c.Copy(other, path, lock=file["lock"], **move)),
             (1, lambda: c.Copy(self.pick(*TOPS) + "/h", self.directory(), **move)),
             (8, lambda: c.SetMetadata(self.entry(), self.metadata(), self.pick(None, None, None, "text/plain"))),
-            (1, lambda: c.SetMetadata(self.pick("/b", "/worm"), {S3_VERSIONING: self.pick("Enabled", "Suspended")})),
+            (1, lambda: c.SetMetadata(self.pick("/b", "/worm"), {VERSIONING_KEY: self.pick("Enabled", "Suspended")})),
             (6, lambda: c.Undelete(self.entry(), **move)),
             (2, lambda: c.Undelete(path, self.revision(path), other, **move)),
             (4, lambda: c.SetLockConfiguration(self.pick(*LOCKABLE), default)),

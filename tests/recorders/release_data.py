@@ -1,4 +1,5 @@
 """Records a node's data directory after a crash and after a shutdown, and two backups, for ``test_recorded_data.py``.
+The archive of 0.2.0 lacks what ``write_versions`` and ``create_credentials`` add, and its backups have no secrets.
 
 usage: python -m tests.recorders.release_data
 """
@@ -11,18 +12,25 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+import pyrage
+
 import raftfs
 from raftfs import LifecycleRule, Slice, backup
 from raftfs.client import AsyncClient, Client
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.models.buckets import HistoryPolicy
 from raftfs.testing import LocalCluster
 from tests.support.clusters import wait_until
 from tests.support.issuer import Issuer
 from tests.system.upgrades.recorded_data import (
-    ARCHIVE,
+    ACCOUNT_SECRET,
     CLUSTER_ID,
     CONTENTS,
+    FORMAT_6_CONTENTS,
+    USER_SECRET,
+    archive_path,
     describe_configuration,
+    describe_format_6,
     describe_tree,
     pattern,
 )
@@ -68,35 +76,74 @@ def configure(fs: Client) -> None:
     fs.binding_set("staff", "company", "groups", "staff", ["writer:/history"])
 
 
+def write_versions(fs: Client) -> None:
+    fs.mkdir("/versioned")
+    fs.write("/versioned/file", b"version 0")  # has the ID "null"
+    fs.set_bucket("versioned", versioning="Enabled", tags={"team": "a"})
+    first = fs.write("/versioned/file", b"version 1")
+    fs.write("/versioned/file", pattern("version 2", 40_000))
+    fs.write("/versioned/file", FORMAT_6_CONTENTS["/versioned/file"])
+    fs.tag_version("/versioned/file", first.version_id, {"kind": "old"})
+    fs.write("/versioned/public", FORMAT_6_CONTENTS["/versioned/public"], public=True)
+    fs.write("/versioned/deleted", b"deleted")
+    fs.remove("/versioned/deleted")
+    fs.set_history_policy("/files", HistoryPolicy(versions=3))
+
+
+def policy(action: str, resource: str, **more: str) -> str:
+    statement = {"Effect": "Allow", "Action": [action], "Resource": [f"arn:aws:s3:::{resource}"], **more}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+def create_credentials(cluster: LocalCluster, fs: Client) -> None:
+    fs.policy_set("read-versioned", policy("s3:GetObject", "versioned/*"))
+    fs.user_set("user", secret=USER_SECRET, policies=["read-versioned"])
+    fs.service_account_create("account", ACCOUNT_SECRET, parent="user", label="a label")
+    fs.cluster_configure({"allow_anonymous_writes": 1})
+    fs.set_bucket_policy("versioned", policy("s3:PutObject", "versioned/inbox/*", Principal="*"))
+    fs.binding_set("two", "company", grants=["get,list:/files"], conditions=["groups=ops", "sub=u1"])
+    with raftfs.connect(cluster.url, token=fs.token_create("issuer", ["admin:/files"], issuer=True)) as issuer:
+        issuer.token_create("issued", ["get,put:/files"])
+
+
 async def back_up(cluster: LocalCluster, folder: Path) -> None:
+    identity = pyrage.x25519.Identity.generate()
+    (folder / "identity").write_text(f"{identity}\n")
+    recipients = [str(identity.to_public())]
     async with AsyncClient(cluster.url, token=f"@{cluster.token}") as client:
-        await backup.create(client, folder / "backup")
-        await backup.create_tar_file(client, folder / "backup.tar")
+        await backup.create(client, folder / "backup", recipients=recipients)
+        await backup.create_tar_file(client, folder / "backup.tar", recipients=recipients)
 
 
 def without_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
+    return member
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as name, Issuer() as issuer, tarfile.open(ARCHIVE, "w:xz") as archive:
+    path = archive_path(raftfs.__version__)
+    with tempfile.TemporaryDirectory() as name, Issuer() as issuer, tarfile.open(path, "w:xz") as archive:
         folder = Path(name)
         cluster = LocalCluster(1, folder / "cluster", providers=[issuer.provider()], cluster_id=CLUSTER_ID)
         with cluster, cluster.client() as fs:
             wait_until("the current format", lambda: fs.cluster_status().format == FORMAT_VERSION)
             write_files(fs)
             configure(fs)
+            write_versions(fs)
+            create_credentials(cluster, fs)
             token = fs.token_create("reader", ["reader:/files"], s3=True)
             with raftfs.connect(cluster.url, token=fs.sign_in_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", CONTENTS["/history/signed"])
             facts = {"token": token, "tree": describe_tree(fs), "configuration": describe_configuration(fs)}
+            facts["format_6"] = describe_format_6(fs)
             for directory, end in (("killed", cluster.kill), ("stopped", cluster.stop)):
                 end("n1")
                 archive.add(cluster.data_dir("n1"), directory, filter=without_owner)
                 cluster.start("n1")
             asyncio.run(back_up(cluster, folder))  # last, because the cluster stores the backup's host and path
         (folder / "facts.json").write_text(json.dumps(facts, indent=1))
-        for item in ("backup", "backup.tar", "facts.json"):
+        for item in ("backup", "backup.tar", "identity", "facts.json"):
             archive.add(folder / item, item, filter=without_owner)
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
+import raftfs
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.support.next_release import Release
 from tests.support.repository import ROOT
 
@@ -16,10 +19,27 @@ RELEASES = {
     3: "2a198ea695885f1d39478e0cccd27ca224adb22b",
     4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
     5: "85db05826de55bce4b4c1aef90e0fdc3a775d0e6",
+    6: "433096a1cafc53173423fea696c1de121bdf2ae7",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
 PREVIOUS = max(RELEASES)
 """The data format of the last release."""
+RECENT = [format for format in RELEASES if format >= 5]
+"""The formats of the releases whose chart and command lines the tests compare with this one's."""
+_NEVER_RELEASED = 2
+
+
+def released_formats() -> dict[int, str]:
+    """Map each format to its first release, up to and including this one, as the manual's format history has them."""
+    page = (ROOT / "docs/design/versions.md").read_text()
+    first_releases = {int(format): name for format, name in re.findall(r"^\| (\d+) \| ([\d.]+)", page, re.MULTILINE)}
+    expected = set(range(1, FORMAT_VERSION + 1)) - {_NEVER_RELEASED}
+    assert first_releases.keys() == expected, "the format history must name the release, or planned one, of each format"
+    return {format: name for format, name in first_releases.items() if _numbers(name) <= _numbers(raftfs.__version__)}
+
+
+def _numbers(release: str) -> list[int]:
+    return [int(number) for number in release.split(".")[:3]]
 
 
 def has_release(format: int) -> bool:

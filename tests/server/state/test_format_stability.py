@@ -5,19 +5,20 @@ from __future__ import annotations
 import gzip
 import re
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import get_args
 
 import msgspec
 import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
-from raftfs.server.state import Code, Command, StateMachine
+from raftfs.server.state import Command, Result, StateMachine
 from raftfs.server.state.commands import Expire, decode_envelope
-from raftfs.server.state.formats import COMMAND_FORMATS
 from raftfs.server.state.rules import RULES, Rules, SettingSpec
-from tests.server.state.recorded_logs import FORMAT_5_LOG, RecordedEntry, hash_rows
+from tests.server.state.driver import formats_with_rules
+from tests.server.state.recorded_logs import SMALL_LIMITS, hash_results, hash_rows, log_path, read_log
+from tests.support.releases import released_formats
 
 FORMAT_1 = Rules(
     clock_ms_max=9_007_199_254_740_992,
@@ -166,6 +167,41 @@ FORMAT_5 = msgspec.structs.replace(
         "personal_key_s": SettingSpec(604_800, 0, 31_622_400),
     },
 )
+FORMAT_6 = msgspec.structs.replace(
+    FORMAT_5,
+    searched_rows_max=50_000,
+    rewind_rows_max=5000,
+    scanned_names_max=2_000_000,
+    merged_chunks_max=4096,
+    lock_scan_rows_max=1000,
+    keeping_passed_rows=4,
+    history_policies_max=10_000,
+    policy_versions_max=10_000,
+    keeping_rows_per_command=200,
+    keeping_rows_per_prune=500,
+    kept_lock_recheck_ms=86_400_000,
+    withheld_ms_min=604_800_000,
+    forget_revisions_max=25_000,
+    tokens_pruned_max=100,
+    ancestors_max=100,
+    dependent_keys_per_parent_max=100,
+    temporary_keys_max=50_000,
+    temporary_key_s_max=604_800,
+    access_policies_max=1000,
+    user_policies_max=20,
+    account_text_bytes_max=1024,
+    grants_have_actions=True,
+    binding_conditions_max=10,
+    recovery_revision_gap=10_000_000_000,
+    recovery_term_gap=1_000_000,
+    recovery_time_ms_max=4_503_599_627_370,
+    lifecycle_dated_revisions_max=1000,
+    settings={
+        **FORMAT_5.settings,
+        "ignore_public_acls": SettingSpec(0, 0, 1),
+        "allow_anonymous_writes": SettingSpec(0, 0, 1),
+    },
+)
 
 DELETIONS_BY_KIND_OF_RULE = {
     "/days": [0, 0, 0, 13, 0, 8],
@@ -187,7 +223,8 @@ four versions are due from the start, and each is deleted only once its retentio
 
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
-    released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
+    released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5, 6: FORMAT_6}
+    assert released.keys() >= released_formats().keys()
     assert {version: RULES[version] for version in released} == released
 
 
@@ -198,7 +235,7 @@ def test_every_supported_format_has_rules() -> None:
 def test_recorded_format_1_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
     """The first release of format 1 encoded this log and computed these hashes. The log has commands of all kinds, on
     both sides of each limit."""
-    data = gzip.decompress((Path(__file__).parent / "format-1.log.gz").read_bytes())
+    data = gzip.decompress(log_path(1).read_bytes())
     machine = StateMachine(tmp_path / "state.db")
     for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
         machine.apply(index, 1, commands)
@@ -208,10 +245,20 @@ def test_recorded_format_1_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     assert hash_rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
 
 
+def test_recorded_format_3_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """The log has random commands (``tests/recorders/format_3_log.py``). Release 0.1.1 computed these hashes."""
+    data = gzip.decompress(log_path(3).read_bytes())
+    with closing(StateMachine(tmp_path / "state.db")) as machine:
+        for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
+            machine.apply(index, 1, commands)
+        assert machine.state_hash.hex() == "cd9ad9b9a629c61be8ed54af2123a5016c0e88a76124a1c200f6e2c0bea71a53"
+    assert hash_rows(tmp_path / "state.db") == "331875ab4fbbd031eeb056e561cf453ab330d6d1cf11b99edf5dc6a6f773946e"
+
+
 def test_recorded_format_4_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
     """The log has random commands that format 5 handles differently: overwrites with attributes, renames of locked
     files, leases and shares of several tokens, and a standby. The last release of format 4 computed these hashes."""
-    data = gzip.decompress((Path(__file__).parent / "format-4.log.gz").read_bytes())
+    data = gzip.decompress(log_path(4).read_bytes())
     machine = StateMachine(tmp_path / "state.db")
     for index, commands in enumerate(msgspec.msgpack.decode(data, type=list[list[bytes]]), 1):
         machine.apply(index, 1 + index // 500, commands)
@@ -221,35 +268,48 @@ def test_recorded_format_4_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     assert hash_rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
 
 
-@pytest.fixture(scope="module")
-def format_5_log() -> list[RecordedEntry]:
-    """The log that release 0.2.0 recorded with ``tests/recorders/format_5_log.py``."""
-    return msgspec.msgpack.decode(gzip.decompress(FORMAT_5_LOG.read_bytes()), type=list[RecordedEntry])
-
-
-def test_recorded_format_5_log_reproduces_its_hash_and_rows(format_5_log: list[RecordedEntry], tmp_path: Path) -> None:
-    deletions = defaultdict[str, list[int]](list)  # by directory, the files and versions that each Expire deleted
-    with closing(StateMachine(tmp_path / "state.db")) as machine:
-        for index, entry in enumerate(format_5_log, 1):
-            results = machine.apply(index, entry.term, entry.commands)
+def replay(log: Path, database: Path, **rules: int) -> Iterator[tuple[Command, Result]]:
+    """Apply a recorded log, and compare results, hashes and tables with those of the release that recorded it."""
+    with closing(StateMachine(database, formats=formats_with_rules(**rules))) as machine:
+        for index, entry in enumerate(read_log(log), 1):
+            results = machine.apply(index, entry.term, entry.commands, entry.configuration)
             commands = [decode_envelope(data).command for data in entry.commands]
             assert [result.code for result in results] == entry.codes, (index, commands, results)
             assert machine.state_hash.startswith(entry.state_hash_prefix), (index, commands, results)
+            if entry.results is not None:
+                assert hash_results(results) == entry.results, (index, commands, results)
             if entry.rows is not None:
-                assert hash_rows(tmp_path / "state.db") == entry.rows, f"the tables differ after entry {index}"
-            for command, result in zip(commands, results, strict=True):
-                if isinstance(command, Expire):
-                    deletions[command.path].append(len(result.operations))
-        assert machine.state_hash.hex() == "fdd3214471d0277c8dea5d45681aab6de47079f70fdc4307e37cdd224d4669df"
+                assert hash_rows(database) == entry.rows, f"the tables differ after entry {index}"
+            yield from zip(commands, results, strict=True)
+
+
+def final_state_hash(database: Path) -> str:
+    with closing(StateMachine(database)) as machine:
+        return machine.state_hash.hex()
+
+
+def test_recorded_format_5_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """Release 0.2.0 recorded this log with ``tests/recorders/format_5_log.py``."""
+    deletions = defaultdict[str, list[int]](list)  # by directory, the files and versions that each Expire deleted
+    for command, result in replay(log_path(5), tmp_path / "state.db"):
+        if isinstance(command, Expire):
+            deletions[command.path].append(len(result.operations))
+    assert final_state_hash(tmp_path / "state.db") == "fdd3214471d0277c8dea5d45681aab6de47079f70fdc4307e37cdd224d4669df"
     assert {path: deletions[path] for path in DELETIONS_BY_KIND_OF_RULE} == DELETIONS_BY_KIND_OF_RULE
 
 
-def test_recorded_format_5_log_has_every_command_accepted_and_rejected(format_5_log: list[RecordedEntry]) -> None:
-    accepted = set[type]()
-    rejected = set[type]()
-    for entry in format_5_log:
-        for data, code in zip(entry.commands, entry.codes, strict=True):
-            outcome = accepted if code < Code.NOT_FOUND else rejected
-            outcome.add(type(decode_envelope(data).command))
-    assert accepted == {kind for kind in get_args(Command) if COMMAND_FORMATS.get(kind, 1) <= 5}
-    assert rejected == accepted
+@pytest.mark.parametrize(
+    ("variant", "rules", "state_hash"),
+    [
+        ("", {}, "729af1e82856d48cd563535ad7840d17b2ac7f281ee6df1f81b64a3143e8e203"),
+        ("small-limits", SMALL_LIMITS, "7b609caca3442b431fdae84ac1df7190965bd2c6f3b31ad7202276a562e323dc"),
+    ],
+    ids=["real-limits", "small-limits"],
+)
+def test_recorded_format_6_log_reproduces_its_hash_and_rows(
+    variant: str, rules: dict[str, int], state_hash: str, tmp_path: Path
+) -> None:
+    """Release 0.3.0 recorded these logs with ``tests/recorders/format_6_log.py``."""
+    for _ in replay(log_path(6, variant), tmp_path / "state.db", **rules):
+        pass
+    assert final_state_hash(tmp_path / "state.db") == state_hash

@@ -1,4 +1,4 @@
-"""What ``release-0.2.0.tar.xz`` contains, and how its recorder and its tests describe a cluster."""
+"""What the archives ``release-*.tar.xz`` contain, and how their recorder and their tests describe a cluster."""
 
 from __future__ import annotations
 
@@ -7,8 +7,11 @@ from typing import Any
 
 from raftfs.client import Client
 
-ARCHIVE = Path(__file__).parent / "release-0.2.0.tar.xz"
 CLUSTER_ID = "recorded"
+
+
+def archive_path(release: str) -> Path:
+    return Path(__file__).parent / f"release-{release}.tar.xz"
 
 
 def pattern(name: str, size: int) -> bytes:
@@ -33,6 +36,9 @@ CONTENTS = {
     "/locked/compliance": b"compliance",
     "/locked/held": b"held",
 }
+FORMAT_6_CONTENTS = {"/versioned/file": b"version 3", "/versioned/public": b"public"}
+USER_SECRET = "the secret of the user"
+ACCOUNT_SECRET = "the secret of the account"
 
 
 def describe_tree(fs: Client) -> list[dict[str, Any]]:
@@ -54,4 +60,21 @@ def describe_configuration(fs: Client) -> dict[str, Any]:
         "bindings": fs.binding_list(),
     }
     described = {name: [model.model_dump(mode="json") for model in each] for name, each in models.items()}
+    for token in described["tokens"]:
+        token["last_used_ms"] = None  # a node stores it with a delay
     return {**described, "cors": fs.cluster_cors()}
+
+
+def describe_format_6(fs: Client) -> dict[str, Any]:
+    """Return what format 6 added, as JSON."""
+    models = {
+        "buckets": [fs.bucket("versioned")],
+        "versions": fs.history("/versioned/file").versions,
+        "markers": fs.history("/versioned/deleted").removals,
+        "history_policies": fs.history_policies(),
+        "policies": fs.policy_list(),
+        "users": fs.user_list(),
+        "service_accounts": fs.service_account_list("user"),
+    }
+    described = {name: [model.model_dump(mode="json") for model in each] for name, each in models.items()}
+    return {**described, "bucket_policy": fs.bucket_policy("versioned")}

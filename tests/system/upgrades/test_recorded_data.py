@@ -1,4 +1,4 @@
-"""The data directories and backups that release 0.2.0 wrote (``tests/recorders/release_data.py``) stay usable."""
+"""The data directories and backups that earlier releases wrote (``tests/recorders/release_data.py``) stay usable."""
 
 from __future__ import annotations
 
@@ -14,30 +14,39 @@ from typing import Any
 import pytest
 
 from raftfs import backup
-from raftfs.client import AsyncClient, Client
+from raftfs.client import Client
 from raftfs.errors import Forbidden, ObjectLocked
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.net.tokens import s3_token
 from raftfs.server.offline import fsck
 from raftfs.testing import LocalCluster
+from tests.portable.conftest import ROOT_TOKEN, Clusters, clusters
 from tests.support.issuer import Issuer
+from tests.support.releases import released_formats
 from tests.system.upgrades.recorded_data import (
-    ARCHIVE,
+    ACCOUNT_SECRET,
     CLUSTER_ID,
     CONTENTS,
+    FORMAT_6_CONTENTS,
+    USER_SECRET,
+    archive_path,
     describe_configuration,
+    describe_format_6,
     describe_tree,
     pattern,
 )
 
+__all__ = ["clusters"]
+
+VERSIONS = (b"version 3", pattern("version 2", 40_000), b"version 1", b"version 0")
 RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock", "created_ms", "modified_ms")
 
 
-@pytest.fixture
-def recorded(tmp_path: Path) -> Path:
+@pytest.fixture(params=[release for format, release in released_formats().items() if format >= 5])
+def recorded(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+    archive = archive_path(request.param)
     folder = tmp_path / "recorded"
     folder.mkdir()
-    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", ARCHIVE, "--directory", folder], check=True)
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive, "--directory", folder], check=True)
     return folder
 
 
@@ -70,6 +79,35 @@ def check_locks_apply(fs: Client) -> None:
             fs.forget(path, fs.stat(path).revision, bypass_governance=name != "default")
 
 
+def expected_contents(facts: dict[str, Any]) -> dict[str, bytes]:
+    return CONTENTS | FORMAT_6_CONTENTS if "format_6" in facts else CONTENTS
+
+
+def check_contents(fs: Client, facts: dict[str, Any]) -> None:
+    contents = expected_contents(facts)
+    assert {path: fs.read(path) for path in contents} == contents
+
+
+def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Callable[..., Client]) -> None:
+    """Check what format 6 added, in ways that also hold after a restore, which changes revisions."""
+    found = describe_format_6(fs)
+    assert len(recorded["versions"]) == 4
+    for old, data in zip(recorded["versions"], VERSIONS, strict=True):
+        version = fs.find_version("/versioned/file", old["version_id"])
+        assert version.metadata.items() >= old["metadata"].items()  # a restore adds the former ETag
+        assert fs.read("/versioned/file", revision=version.at) == data
+    assert [one["version_id"] for one in found["markers"]] == [one["version_id"] for one in recorded["markers"]]
+    assert fs.stat("/versioned/public").public
+    assert fs.bucket("versioned").tags == {"team": "a"}
+    expected = {name: recorded[name] for name in ("policies", "users", "service_accounts", "bucket_policy")}
+    assert without_new_fields(found, expected) == expected
+    for name, secret in (("user", USER_SECRET), ("account", ACCOUNT_SECRET)):
+        with connect(token=s3_token(secret, name)) as user:
+            assert user.read("/versioned/file") == VERSIONS[0]
+            with pytest.raises(Forbidden):
+                user.read("/history/file")
+
+
 @contextmanager
 def run_moved_node(cluster: LocalCluster) -> Iterator[Callable[..., Client]]:
     """Yield a function that connects to the node. No frontend runs, which would use the node's recorded address."""
@@ -92,9 +130,12 @@ def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Pa
         (recorded / directory).rename(cluster.data_dir("n1"))
         assert fsck.examine(cluster.data_dir("n1"), chunks=True).findings == []
         with run_moved_node(cluster) as connect, connect() as fs:
-            assert {path: fs.read(path) for path in CONTENTS} == CONTENTS
+            check_contents(fs, facts)
             assert without_new_fields(describe_tree(fs), facts["tree"]) == facts["tree"]
             assert without_new_fields(describe_configuration(fs), facts["configuration"]) == facts["configuration"]
+            if "format_6" in facts:
+                assert without_new_fields(describe_format_6(fs), facts["format_6"]) == facts["format_6"]
+                check_versions_and_users(fs, facts["format_6"], connect)
             check_history(fs)
             check_locks_apply(fs)
             assert fs.token_s3_secret("reader") == facts["token"]
@@ -109,11 +150,14 @@ def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Pa
 
 def check_restored(url: str, facts: dict[str, Any]) -> None:
     configuration = facts["configuration"]
-    with Client(url) as fs:
-        assert {path: fs.read(path) for path in CONTENTS} == CONTENTS
+    with Client(url, token=ROOT_TOKEN) as fs:
+        check_contents(fs, facts)
         for found, entry in zip(describe_tree(fs), facts["tree"], strict=True):
             expected = {field: entry[field] for field in RESTORED_FIELDS if field in entry}
-            if entry["path"] == "/locked":  # its metadata names the revision at which versioning was enabled
+            if entry["path"] in (
+                "/locked",
+                "/versioned",
+            ):  # their metadata has the revision of a toggle
                 del expected["metadata"], expected["modified_ms"]
             assert without_new_fields(found, expected) == expected
         assert [one.paused for one in fs.lifecycle_list()] == [True]
@@ -122,15 +166,19 @@ def check_restored(url: str, facts: dict[str, Any]) -> None:
             "lock_configs": configuration["lock_configs"],
         }
         assert without_new_fields(describe_configuration(fs), expected) == expected
+        if "format_6" in facts:
+            check_versions_and_users(fs, facts["format_6"], partial(Client, url))
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("name", ["backup", "backup.tar"])
-async def test_backup_verifies_and_restores(name: str, recorded: Path, facts: dict[str, Any]) -> None:
-    async with InProcessCluster(recorded / "cluster", nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
-        with closing(backup.open_source(recorded / name)) as source:
-            report = backup.verify(source)
-            assert report.findings == []
-            assert [one.files for one in report.backups] == [len(CONTENTS)]
-            await backup.restore(client, source)
-        await asyncio.to_thread(check_restored, cluster.urls[0], facts)
+@pytest.mark.parametrize("name", ["backup", pytest.param("backup.tar", marks=pytest.mark.deep)])
+async def test_backup_verifies_and_restores(
+    name: str, recorded: Path, facts: dict[str, Any], clusters: Clusters
+) -> None:
+    client = await clusters.start("restored")
+    identity = recorded / "identity" if "format_6" in facts else None
+    with closing(backup.open_source(recorded / name)) as source:
+        report = backup.verify(source)
+        assert report.findings == []
+        assert [one.files for one in report.backups] == [len(expected_contents(facts))]
+        await backup.restore(client, source, identity=identity)
+    await asyncio.to_thread(check_restored, client.options.endpoints[0], facts)

@@ -1,0 +1,96 @@
+"""Every released format has recordings, and they are complete. ``test_format_stability.py`` replays the logs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import get_args
+
+import msgspec
+import pytest
+
+import raftfs
+from raftfs.server.state import Code, Command, Envelope
+from raftfs.server.state.commands import Policy, SwitchFormat, decode_envelope
+from raftfs.server.state.formats import COMMAND_FORMATS, FIELD_FORMATS
+from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from tests.server.state.recorded_logs import log_path, read_log
+from tests.support.releases import RELEASES, released_formats
+from tests.system.upgrades.recorded_data import archive_path
+
+FULLY_RECORDED = [format for format in released_formats() if format >= 5]
+"""The logs of earlier formats have no results, and the tests create their data with the code of their releases."""
+ADVICE = "record it with the code of its release, as in tests/recorders/"
+ADDED_TO_RECORDS = {
+    6: {
+        (Envelope, "grants_digest"),
+        (Policy, "writable"),
+        (StandbyMarker, "version_cursor"),
+        (StandbyMarkerChange, "progress"),
+        (StandbyMarkerChange, "directories"),
+    }
+}
+"""The fields that a format added to records other than commands, which ``FIELD_FORMATS`` does not list."""
+
+fields_of = cache(msgspec.structs.fields)
+
+
+@pytest.mark.parametrize("format", released_formats())
+def test_released_format_has_a_recorded_log(format: int) -> None:
+    assert log_path(format).exists(), ADVICE
+
+
+@pytest.mark.parametrize("format", FULLY_RECORDED)
+def test_released_format_has_recorded_data_directories_and_backups(format: int) -> None:
+    assert archive_path(released_formats()[format]).exists(), ADVICE
+
+
+def test_upgrade_tests_run_an_older_release_of_each_format() -> None:
+    older = {format for format, release in released_formats().items() if release != raftfs.__version__}
+    assert older <= RELEASES.keys()
+
+
+def recorded_envelopes(format: int, *, accepted: bool) -> Iterator[Envelope]:
+    """Yield the commands that were accepted, or else rejected, since the log switched to ``format``."""
+    is_active = False
+    for entry in read_log(log_path(format)):
+        for data, code in zip(entry.commands, entry.codes, strict=True):
+            envelope = decode_envelope(data)
+            if envelope.key is not None:  # the result may be that of another command with the same key
+                continue
+            is_accepted = code < Code.NOT_FOUND
+            if isinstance(envelope.command, SwitchFormat) and is_accepted:
+                is_active = envelope.command.version == format
+            if is_active and is_accepted == accepted:
+                yield envelope
+
+
+@pytest.mark.parametrize("accepted", [True, False], ids=["accepted", "rejected"])
+@pytest.mark.parametrize("format", FULLY_RECORDED)
+def test_recorded_log_has_every_command(format: int, accepted: bool) -> None:
+    recorded = {type(envelope.command) for envelope in recorded_envelopes(format, accepted=accepted)}
+    assert recorded == {kind for kind in get_args(Command) if COMMAND_FORMATS.get(kind, 1) <= format}
+
+
+def used_fields(value: object) -> Iterator[tuple[type, str]]:
+    """Yield the fields that differ from their defaults, also those of nested records and operations."""
+    if isinstance(value, list):
+        for item in value:
+            yield from used_fields(item)
+    elif isinstance(value, msgspec.Struct):
+        for field in fields_of(type(value)):
+            found = getattr(value, field.name)
+            default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
+            if found != default:
+                yield type(value), field.name
+                yield from used_fields(found)
+
+
+@pytest.mark.parametrize("format", [format for format in FULLY_RECORDED if format >= 6])
+def test_recorded_log_uses_every_field_that_its_format_added(format: int) -> None:
+    added = {(kind, name) for kind, fields in FIELD_FORMATS.items() for name in fields if fields[name] == format}
+    for kind, since in COMMAND_FORMATS.items():
+        if since == format:
+            added |= {(kind, name) for name in kind.__struct_fields__}
+    used = set(used_fields(list(recorded_envelopes(format, accepted=True))))
+    assert (added | ADDED_TO_RECORDS.get(format, set())) - used == set()
