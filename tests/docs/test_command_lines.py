@@ -102,9 +102,10 @@ def changes_of_meaning(example: Example, meant: dict[str, Any]) -> Iterator[str]
 
 
 @pytest.mark.deep
-def test_command_lines_of_the_last_release_mean_the_same(tmp_path: Path) -> None:
-    releases.extract_release(releases.PREVIOUS, tmp_path)
-    releases.extract_files(releases.PREVIOUS, tmp_path, "README.md", "docs")
+@pytest.mark.parametrize("format", releases.RECENT)
+def test_command_lines_of_an_earlier_release_mean_the_same(format: int, tmp_path: Path) -> None:
+    releases.extract_release(format, tmp_path)
+    releases.extract_files(format, tmp_path, "README.md", "docs")
     examples = sorted({each for page in tmp_path.rglob("*.md") for each in command_examples.in_file(page)})
     printed = subprocess.check_output(
         [sys.executable, "-P", command_parser.__file__],

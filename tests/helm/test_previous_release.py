@@ -1,4 +1,4 @@
-"""An installation of the last release's chart can be upgraded with its values unchanged."""
+"""An installation of an earlier release's chart can be upgraded with its values unchanged."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ IMMUTABLE_FIELDS = {
 }
 
 
-@pytest.fixture(scope="module")
-def old_chart(tmp_path_factory: pytest.TempPathFactory) -> Path:
+@pytest.fixture(scope="module", params=releases.RECENT)
+def old_chart(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("previous")
-    releases.extract_files(releases.PREVIOUS, folder, "deploy")
+    releases.extract_files(request.param, folder, "deploy")
     return folder / "deploy/helm/raftfs"
 
 

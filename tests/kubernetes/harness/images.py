@@ -22,7 +22,7 @@ REPOSITORY: Final = "localhost/raftfs"
 TAG: Final = raftfs.__version__
 """The tag that the chart uses by default."""
 NEXT_TAG: Final = "next"
-PREVIOUS_TAG: Final = "0.2.0"
+PREVIOUS_TAG: Final = "0.3.0"
 """The tag that the chart of the last release uses by default."""
 _OPAQUE: Final = ".wh..wh..opq"
 """In a layer, this file hides what lower layers have in its directory."""

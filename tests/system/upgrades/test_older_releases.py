@@ -36,7 +36,7 @@ from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_
 __all__ = ["clusters"]
 
 FORMATS = [pytest.param(format, marks=pytest.mark.deep if format < 5 else ()) for format in RELEASES]
-"""The formats of all releases. CI runs only the newest one."""
+"""The formats of all releases. CI runs only those since 0.2.0."""
 SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
@@ -134,7 +134,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             asyncio.run(delete_bucket_policy(fs))
             bookmark = fs.bookmark()
             assert (bookmark.timeline is None) == (format < 5)
-            traffic = upgrade.enter_context(versioned_traffic(cluster, fs, old)) if format == 5 else None
+            traffic = upgrade.enter_context(versioned_traffic(cluster, fs, old)) if format >= 5 else None
             for name in (*cluster.nodes, "frontend"):
                 if name == "frontend":  # the nodes may use features that the old frontend cannot report
                     wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
@@ -213,7 +213,7 @@ def test_command_of_an_older_release_works_with_this_release(
         assert fs.read(path) == changed
 
 
-@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("format", [one for one in FORMATS if one.values[0] < 6])  # later ones write the same format
 async def test_backup_of_an_older_release_restores_and_its_prune_spares_newer_backups(
     format: int, tmp_path: Path, clusters: Clusters
 ) -> None:

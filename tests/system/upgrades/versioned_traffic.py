@@ -18,6 +18,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from raftfs import Client
+from raftfs.compatibility.formats import Since
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import raftfs_command, raftfs_environment
@@ -41,9 +42,10 @@ class Receipt(NamedTuple):
 
 
 class VersionedTraffic:
-    """``gateways`` has an S3 client for the "old" gateway and one for the "new" one."""
+    """``gateways`` has an S3 client for the "old" gateway and one for the "new" one. ``format``: the old release's."""
 
-    def __init__(self, gateways: dict[str, Any]) -> None:
+    def __init__(self, gateways: dict[str, Any], format: int) -> None:
+        self._switches_format = format < Since.VERSION_IDS
         self._gateways = gateways
         self._numbers = itertools.count()
         self._receipts: list[Receipt] = []
@@ -89,7 +91,7 @@ class VersionedTraffic:
     def check_version_ids(self) -> None:
         """Each ID works through the new gateway, and through the old one if that has returned it."""
         from_new = [one.version_id for one in self._receipts if one.gateway == "new"]
-        assert from_new[0].isdecimal()  # a revision, from before the switch of the format
+        assert (len(from_new[0]) < 32) == self._switches_format  # a revision, from before the switch
         assert re.fullmatch("[0-9a-f]{32}", from_new[-1])
         assert len({(one.key, one.version_id) for one in self._receipts}) == len(self._receipts)
         for receipt in self._receipts:
@@ -112,7 +114,7 @@ class VersionedTraffic:
 
     def check_bucket(self, fs: Client) -> None:
         """The upgrade has not converted the bucket, and the old gateway can still configure it."""
-        assert fs.history_policy(f"/{BUCKET}").policy is None
+        assert (fs.history_policy(f"/{BUCKET}").policy is None) == self._switches_format
         for gateway in self._gateways.values():
             assert gateway.get_bucket_versioning(Bucket=BUCKET)["Status"] == "Enabled"
         self._gateways["old"].put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
@@ -132,7 +134,7 @@ def versioned_traffic(cluster: LocalCluster, fs: Client, old: Release) -> Iterat
         }
         for gateway in gateways.values():
             _wait_ready(gateway.meta.endpoint_url)
-        traffic = VersionedTraffic(gateways)
+        traffic = VersionedTraffic(gateways, fs.cluster_status().format)
         traffic.create_bucket()
         traffic.write_through_both()
         listed_before = traffic.listed_ids()
