@@ -11,10 +11,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from raftfs import buckets, errors
+from raftfs import buckets, errors, paths
 from raftfs.client import AsyncClient
-from raftfs.models import Entry
+from raftfs.models import Entry, ShareEntry
 from raftfs.models.binding_conditions import is_editable, reject_editable_claims
+from raftfs.models.bucket_policy import matches, supported_access
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
@@ -43,6 +44,7 @@ class Reconciler:
     def __init__(self, client: AsyncClient, on_change: Callable[[Change], None], *, dry_run: bool = False) -> None:
         self._client, self._on_change, self._dry_run = client, on_change, dry_run
         self._target = ""
+        self._private_paths: set[str] = set()  # whose shares the file ends; in a dry run, they still exist
 
     async def apply(self, file: ApplyFile, *, wait_s: float = 0) -> None:
         """Run all steps. While the cluster is unavailable, retry for ``wait_s``. An error names the step's target."""
@@ -185,7 +187,11 @@ class Reconciler:
     async def _apply_public(self, spec: DirectorySpec) -> None:
         if spec.public is None:
             return
-        shares = [one for one in await self._client.shares() if one.type == "public" and one.path == spec.path]
+        public = [one for one in await self._client.shares() if one.type == "public"]
+        shares = [one for one in public if one.path == spec.path]
+        if spec.public == "no":
+            await self._reject_public_parent(spec.path, public)
+            self._private_paths.add(spec.path)
         if spec.public == "no" and any(one.policy for one in shares):
             raise errors.Conflict("a bucket policy makes it public: delete the policy, or remove the key `public`")
         share = next((one for one in shares if not one.policy), None)
@@ -202,6 +208,26 @@ class Reconciler:
 
         actions = {"no": "end public access", "read": "make public", "list": "make public, with listing"}
         await self._change(actions[spec.public], write)
+
+    async def _reject_public_parent(self, path: str, public: list[ShareEntry]) -> None:
+        """Raise Conflict if one of the ``public`` shares exposes the directory from above."""
+        parents = set(paths.ancestors(path)) - self._private_paths
+        above = [one for one in public if one.path in parents]
+        if not above:
+            return
+        name, _, key = path[1:].partition("/")
+        readable = []
+        with suppress(errors.NotFound, errors.UpgradeUnfinished):
+            if not (await self._client.bucket(name)).is_public:  # its public access block suspends them
+                return
+        if any(one.policy for one in above):
+            readable = supported_access(await self._client.bucket_policy(name), name).readable
+        for share in above:
+            if not share.policy or matches(readable, f"{key}/"):
+                raise errors.Conflict(
+                    f"it stays public, because {share.path} is: end that with `raftfs share delete {share.name}`, "
+                    "or remove the key `public`"
+                )
 
     async def _apply_binding(self, spec: BindingSpec) -> None:
         found = next((one for one in await self._client.binding_list() if one.name == spec.name), None)

@@ -19,6 +19,7 @@ from raftfs.models import _Request, _Response
 _ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
+COVERING_SHARE_SID: Final = "RaftfsPublicShare"
 _GET: Final = "s3:GetObject"
 _LIST: Final = "s3:ListBucket"
 _LOCATE: Final = "s3:GetBucketLocation"
@@ -63,6 +64,9 @@ class AnonymousAccess(NamedTuple):
     reveals_location: bool
     writable: list[tuple[str, str]]
 
+    def covers_bucket(self, *, with_listing: bool) -> bool:
+        return "*" in self.readable and ("*" in self.listable or not with_listing)
+
 
 def matches(patterns: Iterable[str], key: str) -> bool:
     return any(key.startswith(one[:-1]) if one.endswith("*") else key == one for one in patterns)
@@ -77,8 +81,8 @@ def parse_policy(document: str, bucket: str) -> AnonymousAccess:
             granted.append((label, _parse_statement(statement, bucket)))
         except (MalformedPolicy, UnsupportedPolicy) as error:
             raise type(error)(f"{label}: {error}") from None
-    readable = sorted({one for _, access in granted for one in access.readable})
-    prefixes = tuple(one[:-1] for one in readable if one.endswith("*"))
+    combined = _combine([access for _, access in granted])
+    prefixes = tuple(one[:-1] for one in combined.readable if one.endswith("*"))
     for label, access in granted:
         # The listings and archives of the HTTP API reveal metadata and contents, not only names.
         if not all(one.removesuffix("*").startswith(prefixes) for one in access.listable):
@@ -86,20 +90,32 @@ def parse_policy(document: str, bucket: str) -> AnonymousAccess:
                 f"{label}: {_LIST} is supported only for keys that {_GET} also covers; allow {_GET} for them, or "
                 "restrict the listing with a condition on s3:prefix"
             )
-    listable = sorted({one for _, access in granted for one in access.listable})
-    writable = sorted({one for _, access in granted for one in access.writable})
-    return AnonymousAccess(readable, listable, any(access.reveals_location for _, access in granted), writable)
+    return combined
 
 
-def allowed_writes(document: str | None, bucket: str) -> list[tuple[str, str]]:
-    """Return ``writable`` of a policy as the nodes return it. The statements that they append for other public shares
-    need not be supported, and allow no writes."""
-    statements = [] if document is None else json.loads(document)["Statement"]
-    writable = []
-    for statement in statements if isinstance(statements, list) else [statements]:
+def supported_access(document: str | None, bucket: str) -> AnonymousAccess:
+    """Like ``parse_policy``, for a policy as the nodes return it. The statements that they append for other public
+    shares need not be supported, and are then skipped. Such statements allow no writes."""
+    granted = []
+    for statement in _statements_of(document):
         with suppress(MalformedPolicy, UnsupportedPolicy):
-            writable += _parse_statement(statement, bucket).writable
-    return writable
+            granted.append(_parse_statement(statement, bucket))
+    return _combine(granted)
+
+
+def _combine(granted: Sequence[AnonymousAccess]) -> AnonymousAccess:
+    return AnonymousAccess(
+        readable=sorted({one for access in granted for one in access.readable}),
+        listable=sorted({one for access in granted for one in access.listable}),
+        reveals_location=any(access.reveals_location for access in granted),
+        writable=sorted({one for access in granted for one in access.writable}),
+    )
+
+
+def _statements_of(document: str | None) -> list[Any]:
+    """Like ``load_statements``, for a valid document, which appended statements may have made longer than the limit."""
+    statements = [] if document is None else json.loads(document)["Statement"]
+    return statements if isinstance(statements, list) else [statements]
 
 
 def statement_label(number: int, statement: Any) -> str:
@@ -229,18 +245,36 @@ def add_statements(document: str | None, bucket: str, shares: Sequence[SharedKey
     """Return the document with statements that describe these shares; unchanged if there are none."""
     if not shares:
         return document
-    policy = {"Version": _VERSIONS[0]} if document is None else json.loads(document)
-    statements = [] if document is None else load_statements(document)
+    statements = []
     for share in shares:
         pattern = re.sub(r"[*?$]", r"${\g<0>}", share.key) + "*" * share.is_directory
-        condition: dict[str, Any] = {}
-        if share.expires_at_ms is not None:
-            expiry = datetime.fromtimestamp(share.expires_at_ms // 1000, UTC)
-            condition["DateLessThan"] = {"aws:CurrentTime": f"{expiry:%Y-%m-%dT%H:%M:%SZ}"}
+        condition = _expiry_condition(share.expires_at_ms)
         statements.append(_build_statement(_GET, f"{bucket}/{pattern}", condition))
         if share.is_directory and share.allows_listing:
             statements.append(_build_statement(_LIST, bucket, condition | {"StringLike": {"s3:prefix": [pattern]}}))
-    return json.dumps({**policy, "Statement": statements}, ensure_ascii=False, separators=(",", ":"))
+    return _append_statements(document, statements)
+
+
+def add_covering_statements(document: str | None, bucket: str, *, lists: bool) -> str:
+    """Return the document with statements for a share of the whole bucket, in the form that ``mc`` calls download.
+    They omit the share's expiry, because ``mc`` cannot remove a statement with that condition."""
+    statements = [{"Sid": COVERING_SHARE_SID, **_build_statement(_GET, f"{bucket}/*", {})}]
+    if lists:
+        statements.append(_build_statement(_LIST, bucket, {}) | {"Action": [_LOCATE, _LIST]})
+    return _append_statements(document, statements)
+
+
+def _append_statements(document: str | None, statements: list[dict[str, Any]]) -> str:
+    policy = {"Version": _VERSIONS[0]} if document is None else json.loads(document)
+    policy["Statement"] = [*_statements_of(document), *statements]
+    return json.dumps(policy, ensure_ascii=False, separators=(",", ":"))
+
+
+def _expiry_condition(expires_at_ms: int | None) -> dict[str, Any]:
+    if expires_at_ms is None:
+        return {}
+    expiry = datetime.fromtimestamp(expires_at_ms // 1000, UTC)
+    return {"DateLessThan": {"aws:CurrentTime": f"{expiry:%Y-%m-%dT%H:%M:%SZ}"}}
 
 
 def _build_statement(action: str, resource: str, condition: dict[str, Any]) -> dict[str, Any]:

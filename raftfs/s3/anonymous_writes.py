@@ -10,7 +10,7 @@ from typing import Final
 
 from raftfs import errors
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.models.bucket_policy import allowed_writes, matches
+from raftfs.models.bucket_policy import matches, supported_access
 from raftfs.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request, is_bucket_name
 
 _ACTIONS: Final = {
@@ -40,7 +40,8 @@ async def is_allowed(gateway_store: GatewayClient, request: S3Request, operation
         document = await gateway_store.bucket_policy(request.bucket)
     except errors.UpgradeUnfinished:  # the nodes have no policies yet
         return False
-    patterns = [pattern for allowed, pattern in allowed_writes(document, request.bucket) if allowed == action]
+    writable = supported_access(document, request.bucket).writable
+    patterns = [pattern for allowed, pattern in writable if allowed == action]
     if not request.key:  # the nodes check each key of DeleteObjects
         return bool(patterns)
     return matches(patterns, request.key.removeprefix("/"))

@@ -174,7 +174,12 @@ def set_(
     if versioning or object_lock:
         _note_missing_policy(bucket)
     if public is False and bucket.is_public and not changes.policy:
-        raise Conflict(f"{name} is still public, because / is: see `raftfs share list`")
+        raise Conflict(f"{name} is still public, because / is: end that with `raftfs share delete /`")
+    if public and not bucket.is_public:
+        raise Conflict(
+            f"{name} has the ACL public-read, but is not public, because its public access block or the cluster has "
+            "ignore_public_acls: change that with --block-public or `raftfs cluster settings`"
+        )
 
 
 def _parse_settings(

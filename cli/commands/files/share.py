@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import typer
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.errors import ConfigError, NotFound
 from raftfs.net.addresses import names_this_machine
@@ -91,6 +91,8 @@ def delete(
     """Revoke a share link or a public path. The files stay."""
     connection.run_with_client(lambda client: client.unshare(share))
     output.result({"revoked": share}, f"{share}: revoked")
+    if share.startswith("/"):
+        _warn_if_still_public(share)
 
 
 @app.command()
@@ -99,6 +101,7 @@ def revoke_acls(path: Annotated[str, store_paths.path_argument(help="A file or d
     """Remove the ACL public-read from every file and directory key at or below PATH."""
     count = connection.run_with_client(partial(_revoke_acls, path))
     output.result({"path": path, "revoked_acls": count}, f"{path}: ACLs revoked: {count:,}")
+    _warn_if_still_public(path)
 
 
 @connection.with_client_options
@@ -128,6 +131,18 @@ def _share_without_verb(
 
 
 path_form = verbs.PathForm(_share_without_verb, lambda client, path: client.exists(path))
+
+
+def _warn_if_still_public(path: str) -> None:
+    """Name a public share above or below the path, which the command does not touch."""
+    path = paths.normalize(path)
+    for one in connection.run_with_client(lambda client: client.shares()):
+        if one.type == "public" and (paths.is_inside(path, one.path) or paths.is_inside(one.path, path)):
+            output.say(
+                f"raftfs: the public share of {one.path} remains; end it with "
+                f"`raftfs share delete {one.name}`, and see `raftfs share list`"
+            )
+            return
 
 
 def _warn_about_limitations(link: str, entry: ShareEntry, requested_s: float) -> None:

@@ -33,7 +33,20 @@ async def delete_lifecycle(call: S3Call) -> Response:
     await call.require_bucket()
     with suppress(errors.UpgradeUnfinished):  # such a cluster has no rules
         await _store_rules(call, [])
+        await _reject_remaining_rules(call)
     return Response(status=204)
+
+
+async def _reject_remaining_rules(call: S3Call) -> None:
+    """Raise S3Error if a subdirectory has enabled rules. The client cannot see them, and expects nothing to expire."""
+    for directory in await call.gateway_store.lifecycle_list():
+        is_below = directory.path.startswith(f"{call.bucket_path}/")
+        if is_below and any(rule.enabled for rule in directory.rules):
+            raise S3Error(
+                "InvalidBucketState",
+                f"The bucket's own rules were deleted, but those of {directory.path} still delete objects. See "
+                "`raftfs lifecycle list`, and remove them with `raftfs lifecycle delete`",
+            )
 
 
 async def _load_rules(call: S3Call) -> list[LifecycleRule]:

@@ -254,3 +254,17 @@ def test_rules_delete_what_they_select(short_days: Any, bucket: str) -> None:
     found = s3.head_object(Bucket=bucket, Key="untagged")
     assert found["Expiration"] == expiration(found, 1000, "h")
     s3.delete_bucket_lifecycle(Bucket=bucket)
+
+
+def test_deleting_the_configuration_reports_the_rules_of_subdirectories(
+    endpoint: Endpoint, s3: Any, bucket: str
+) -> None:
+    fs = endpoint.fs
+    fs.mkdir(f"/{bucket}/logs")
+    for path in (f"/{bucket}", f"/{bucket}/logs"):
+        fs.set_lifecycle(path, [LifecycleRule(id="old", expire_s=DAY_S)])
+    with pytest.raises(ClientError, match=f"InvalidBucketState.*/{bucket}/logs still delete objects"):
+        s3.delete_bucket_lifecycle(Bucket=bucket)
+    assert fs.lifecycle(f"/{bucket}").rules == []
+    fs.set_lifecycle(f"/{bucket}/logs", [LifecycleRule(id="old", expire_s=DAY_S, enabled=False)])
+    s3.delete_bucket_lifecycle(Bucket=bucket)

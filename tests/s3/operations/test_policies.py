@@ -172,6 +172,28 @@ def test_acls_and_the_policy_are_independent(endpoint: Endpoint, s3: Any, filled
     assert readable(endpoint, filled) == {"dir/a"}
 
 
+def test_deleting_a_missing_policy_ends_the_acl(endpoint: Endpoint, s3: Any, filled: str) -> None:
+    secret = endpoint.fs.token_create(f"{filled}-publisher", [f"publish:/{filled}"], s3=True)
+    reader = endpoint.fs.token_create(f"{filled}-reader", [f"reader:/{filled}"], s3=True)
+    endpoint.fs.share(f"/{filled}", public=True)
+    assert error_code(endpoint.client(f"{filled}-reader", reader).delete_bucket_policy, Bucket=filled) == "AccessDenied"
+    assert readable(endpoint, filled) == set(KEYS)
+    endpoint.client(f"{filled}-publisher", secret).delete_bucket_policy(Bucket=filled)
+    assert readable(endpoint, filled) == set()
+
+
+def test_policy_status_agrees_with_the_other_interfaces(endpoint: Endpoint, s3: Any, filled: str) -> None:
+    fs = endpoint.fs
+    fs.share("/", public=True, listing=False)
+    try:
+        assert (is_public(s3, filled), readable(endpoint, filled)) == (True, set(KEYS))
+    finally:
+        fs.unshare("/")
+    fs.share(f"/{filled}/dir", public=True)
+    s3.put_public_access_block(Bucket=filled, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
+    assert (is_public(s3, filled), readable(endpoint, filled)) == (False, set())
+
+
 def test_the_policy_shows_and_replaces_shares(endpoint: Endpoint, s3: Any, filled: str) -> None:
     fs = endpoint.fs
     fs.mkdir(f"/{filled}-x")

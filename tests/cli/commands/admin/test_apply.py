@@ -93,6 +93,19 @@ def test_public_access_changes_in_every_direction(raftfs: Raftfs, fs: Client) ->
         assert found == {"read": [False], "list": [True], "no": []}[public]
 
 
+def test_directory_is_not_reported_private_while_its_parent_exposes_it(raftfs: Raftfs, fs: Client) -> None:
+    inner = '[[directories]]\npath = "/shop/orders"\npublic = "no"\n'
+    fs.mkdir("/shop/orders", parents=True)
+    fs.share("/shop", public=True)
+    assert "stays public, because /shop is" in apply(raftfs, inner).err
+    assert "the public share of /shop remains" in raftfs("share", "revoke-acls", "/shop/orders").err
+    assert converge(raftfs, f'{inner}[[directories]]\npath = "/shop"\npublic = "no"') == ["end public access"]
+    for pattern, is_exposed in (("images/*", False), ("o*", True)):
+        statement = {**allow("GetObject", f"shop/{pattern}"), "Principal": "*"}
+        fs.set_bucket_policy("shop", policy(statement))
+        assert (apply(raftfs, inner).code != 0) == is_exposed
+
+
 def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:
     text = '[[keys]]\nid = "rotated"\nsecret_file = "secret"\ngrants = ["{}:/a/"]'
     Path("secret").write_text("first secret\r\n")

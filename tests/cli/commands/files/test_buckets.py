@@ -62,6 +62,8 @@ def test_set_changes_only_what_it_names(raftfs: Raftfs, home: Path) -> None:
     assert (changed["public"], changed["cors"]) == (False, None)
     partly = raftfs("bucket", "set", "site", "--block-public", "all", "--public")
     assert "already changed: public_access_block" in partly.err
+    ignored = raftfs("bucket", "set", "site", "--block-public", "ignore_public_acls", "--public")
+    assert (ignored.code != 0, "is not public" in ignored.err) == (True, True)
     for wrong in ((), ("--history-age", "6m"), ("--block-public", "acls"), ("--tag", "a")):
         assert raftfs("bucket", "set", "site", *wrong).code == 2
 
