@@ -208,9 +208,9 @@ async def delete_objects(call: S3Call) -> Response:
             return await _delete_items_of_key(call, items, has_versioning=has_versioning)
 
     done = [each for some in await asyncio.gather(*map(delete, by_key.values())) for each in some]
-    for one, outcome in done:
+    for item, outcome in done:
         if isinstance(outcome, S3Error):
-            outcome.denied_path = f"{call.bucket_path}/{one.key}"
+            outcome.denied_path = f"{call.bucket_path}/{item.key}"
             call.request.reported_errors.append(outcome)
     deleted_keys = {one.key for one, outcome in done if not isinstance(outcome, S3Error)}
     await writing.remove_empty_directories(call, {_parent_directory(call, key) for key in deleted_keys} - {""})

@@ -1,22 +1,29 @@
-"""An S3 gateway that authenticates with a client certificate does not lend its permissions to access keys."""
+"""A gateway that authenticates with a client certificate does not lend its permissions to its clients."""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from pathlib import Path
 
+import pytest
+
 from raftfs import AsyncClient
+from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
+from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.s3.conftest import Endpoint
 from tests.s3.test_fast_path import exchange, signed
 from tests.system.security.nodes import tls_cluster
-from tests.system.security.token_requests import AUTH, ROOT
+from tests.system.security.token_requests import AUTH, ROOT, send
 from tests.system.tls.invalid_certificates import valid_certificate
 
 
-async def test_access_keys_do_not_inherit_the_gateway_permissions(tmp_path: Path) -> None:
+async def test_access_keys_do_not_inherit_the_gateway_permissions(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async with (
         tls_cluster(tmp_path, auth=AUTH) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
@@ -30,6 +37,12 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(tmp_path: Path
         options = GatewayClient(
             cluster.nodes[cluster.leader()].url, ca=files.ca, cert=files.cert, key=files.key
         ).options
+        caplog.set_level(logging.INFO, logger="raftfs.audit")
+        async with WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(options)) as webdav:
+            for target, route in (("/mine/k", "webdav"), ("/?metrics", "metrics")):
+                caplog.clear()
+                assert (await send(webdav.url, "GET", target)).status == 401
+                assert [one.audit["route"] for one in caplog.records if one.name == "raftfs.audit"] == [route]
         async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(options)) as server:
 
             async def status(target: str) -> bytes:
