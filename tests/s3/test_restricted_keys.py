@@ -192,3 +192,10 @@ def test_listening_needs_its_action(endpoint: Endpoint, bucket: str) -> None:
     key = new_key(endpoint, "get,list:/")
     for path in ("", bucket):
         assert key.outcome(Request("GET", f"/{path}?events=s3%3AObjectCreated%3APut")) == DENIED
+
+
+def test_key_reads_a_public_object_that_it_may_only_write(endpoint: Endpoint, bucket: str) -> None:
+    endpoint.fs.write(f"/{bucket}/a", b"data")
+    endpoint.fs.share(f"/{bucket}", public=True, listing=False)
+    key = new_key(endpoint, f"put:/{bucket}/a")
+    assert [key.outcome(Request("GET", f"/{bucket}/a")) for _ in range(5)] == ["200"] * 5  # also on the fast path

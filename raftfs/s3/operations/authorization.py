@@ -110,9 +110,8 @@ async def read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) 
     """Handle a read that the key's own actions do not allow, as if it were unsigned. Raise ``denial`` if that fails."""
     pending = call.request.pending_read
     call.request.pending_read = None  # it was sent with the key's token
-    if isinstance(pending, PendingRequest) and pending.was_forbidden:  # the nodes allow public reads to any key
+    if isinstance(pending, PendingRequest) and pending.was_forbidden:  # the fast path has asked a node
         denial.is_from_node = True
-        raise denial
     try:
         call.store = call.probe
         await _probe(call, operation.name, denial)
