@@ -28,7 +28,8 @@ class DiscardOnErrorMixin:
 
     def __exit__(self: Any, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is not None:
-            self.discard()
+            with contextlib.suppress(ValueError):  # the block has closed the file itself
+                self.discard()
         self.close()
 
 
@@ -53,6 +54,7 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
     ) -> None:
         kind = parse_mode(mode)
         self._writer: AsyncWriter | SpooledFile | None = None
+        self._is_committed = False
         if kind != "r":
             self._writer = sync(fs.loop, fs.open_async, path, mode)
         elif size is None or revision is None or at is not None:
@@ -79,21 +81,37 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
     def _fetch_range(self, start: int, end: int) -> bytes:
         return self.fs.cat_file(self.path, start=start, end=end, revision=self.kwargs["revision"])
 
+    def write(self, data: Any) -> int:
+        if self._writer is not None and self._writer.closed:  # fsspec would buffer the data
+            raise ValueError(f"{self.path} is closed, or its transaction has ended")
+        written: int = super().write(data)
+        return written
+
     def _upload_chunk(self, final: bool = False) -> bool:
         assert self._writer is not None
         sync(self.fs.loop, self._writer.write, self.buffer.getvalue())
         if final and (self.autocommit or isinstance(self._writer, SpooledFile)):
-            self.commit()
+            self._close_writer()
         return True
 
     def commit(self) -> None:
-        """Make the written data visible. ``close`` does this unless the file was opened with ``autocommit=False``."""
+        """Close the file and make the written data visible. ``close`` does this unless the file was opened with
+        ``autocommit=False``. Raises ValueError if the data was discarded."""
+        self.close()
+        if not self._is_committed:
+            self._close_writer()
+
+    def _close_writer(self) -> None:
         assert self._writer is not None
+        if self._writer.closed:
+            raise ValueError(f"cannot commit {self.path}, because its data was discarded")
         sync(self.fs.loop, self._writer.close)
+        self._is_committed = True
 
     def discard(self) -> None:
-        """Discard everything that was written. The file in the store stays as it was."""
-        if self._writer is not None and not self._writer.closed:
+        """Discard everything that was written. The file in the store stays as it was. Raises ValueError if the data
+        was already committed."""
+        if self._writer is not None:
             self.closed = True
             sync(self.fs.loop, self._writer.abort)
 
@@ -128,6 +146,8 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
         return self._file.tell()
 
     def write(self, data: Any) -> int:
+        if self.closed:
+            raise ValueError("I/O operation on closed file")
         self._compressor.write(data)
         return memoryview(data).nbytes
 
@@ -142,6 +162,9 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
 
     def discard(self) -> None:
         self._file.discard()
+        self._abandon_compressor()
+
+    def _abandon_compressor(self) -> None:
         with contextlib.suppress(Exception):  # the compressor tries to flush to the discarded file
             self._compressor.close()
         super().close()
@@ -149,7 +172,7 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
     def __del__(self) -> None:
         if not self.closed:
             self._file.__del__()
-            self.discard()
+            self._abandon_compressor()
 
 
 class TextFile(DiscardOnErrorMixin, io.TextIOWrapper):

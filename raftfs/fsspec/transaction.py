@@ -8,6 +8,7 @@ other threads and tasks are applied immediately.
 from __future__ import annotations
 
 import asyncio
+import warnings
 from contextvars import ContextVar
 from tempfile import SpooledTemporaryFile
 from typing import Final, Self
@@ -15,7 +16,7 @@ from typing import Final, Self
 from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
-from raftfs.client.api.open_files import ModeLetter
+from raftfs.client.api.open_files import ModeLetter, too_late_to_discard
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
@@ -31,8 +32,11 @@ class RaftfsTransaction:
 
     def __init__(self, fs: AsyncFileSystem) -> None:
         self.fs = fs
-        # The number of nested ``with`` blocks, and whether any of them raised an exception.
-        self._depth, self._has_failed = 0, False
+        self._depth = 0  # the number of nested ``with`` blocks
+        self._clear()
+
+    def _clear(self) -> None:
+        self._has_failed = False  # one of the nested blocks raised an exception
         self.changes = Transaction()
         self.files: list[object] = []  # fsspec adds each file that is opened for writing
         self.spooled_files: list[SpooledFile] = []  # the data of these files
@@ -43,14 +47,17 @@ class RaftfsTransaction:
         return next((one for one in _active_transactions.get() if one.fs is fs), None)
 
     def start(self) -> None:
-        """Start the transaction, or enter a nested one."""
+        """Start the transaction, or enter a nested one. A transaction that has ended starts again, empty."""
         if not self._depth:
+            self._clear()
             _active_transactions.set((*_active_transactions.get(), self))
         self._depth += 1
 
     def complete(self, commit: bool = True) -> None:
         """Leave one level of nesting; at the outermost, commit or discard all changes. Raises like the client's
         ``transaction``, and ValueError instead of a partial commit if a file is open or a nested block was aborted."""
+        if not self._depth:
+            raise ValueError("this transaction has already ended, or was not started by this thread or task")
         self._depth -= 1
         self._has_failed |= not commit
         if self._depth:
@@ -66,6 +73,7 @@ class RaftfsTransaction:
                 with translate_if_absent_failure(not self.changes.conditions):
                     sync(self.fs.loop, self.fs.client.commit, self.changes)
         finally:
+            self.changes._end()  # a task that was created in the block may outlive it
             for file in self.spooled_files:
                 file.discard_buffer()
 
@@ -76,6 +84,11 @@ class RaftfsTransaction:
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         self.complete(commit=kind is None)
 
+    def __del__(self) -> None:
+        if self._depth and self.changes.operations:
+            message = "a raftfs transaction was never ended, so its changes are discarded"
+            warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+
 
 class SpooledFile:
     """A file written in a transaction, buffered locally until the commit. It has the methods of ``AsyncWriter``."""
@@ -85,13 +98,15 @@ class SpooledFile:
 
     def __init__(self, transaction: RaftfsTransaction, path: str, kind: ModeLetter, position: int) -> None:
         self.path = path
-        self._transaction = transaction
+        self._changes = transaction.changes
+        self._is_added = False  # ``close`` has added the file to the transaction
         self._kind = kind
         self._position = position
         self._file = SpooledTemporaryFile(BUFFERED_BODY_BYTES_MAX)  # noqa: SIM115 - the transaction reads it later
         transaction.spooled_files.append(self)
 
     async def write(self, data: bytes) -> int:
+        self._require_open()
         self._position += len(data)
         return await asyncio.to_thread(self._file.write, data)
 
@@ -100,15 +115,25 @@ class SpooledFile:
 
     async def close(self) -> None:
         """Add the file to the transaction."""
+        if self._is_added:
+            return
+        self._require_open()
         self.closed = True
         self._file.seek(0)
-        changes = self._transaction.changes
+        changes = self._changes
         if self._kind == "a":
             changes.append(self.path, self._file.read(), parents=True)
         else:
             changes.write(self.path, self._file, if_absent=self._kind == "x", parents=True)
+        self._is_added = True
+
+    def _require_open(self) -> None:
+        if self.closed:
+            raise ValueError(f"{self.path} is closed, or its transaction has ended")
 
     async def abort(self) -> None:
+        if self._is_added:
+            raise too_late_to_discard(self.path)
         self.discard_buffer()
 
     def discard_buffer(self) -> None:

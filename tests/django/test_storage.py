@@ -160,3 +160,13 @@ def test_collectstatic_uploads_only_changes_and_the_urls_work(raftfs_client: Cli
             with urllib.request.urlopen(storages["staticfiles"].url("css/site.css") + "?public=true") as response:
                 assert response.headers["Content-Type"] == "text/css"
                 assert storages["staticfiles"].stored_name("logo.svg") in response.read().decode()
+
+
+def test_closed_file_rejects_writes() -> None:
+    with default_storage.open("closed.txt", "wb") as file:
+        file.write(b"in time")
+    for call in (lambda: file.write(b"late"), lambda: file.writelines([b"late"]), file.truncate):
+        with pytest.raises(ValueError, match="closed"):
+            call()
+    with file.open("rb"):
+        assert file.read() == b"in time"

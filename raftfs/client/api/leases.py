@@ -115,6 +115,8 @@ class AsyncLease(HeldLease):
         self._renewal_task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
+        if self._renewal_task is not None:
+            raise RuntimeError(f"the lease {self.name} can be entered only once: call `lease` again for a new one")
         deadline_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
         while True:
             # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
@@ -156,8 +158,10 @@ class AsyncLease(HeldLease):
 
     async def wait_lost(self) -> None:
         """Wait until the lease is lost, so that the program can stop the work that the lease protects."""
-        assert self._renewal_task is not None, "it was not entered"
-        await asyncio.shield(self._renewal_task)
+        if self._renewal_task is None:
+            raise RuntimeError(f"the lease {self.name} has not been acquired: enter it with `async with`")
+        if not self._renewal_task.cancelled():  # otherwise its block has ended, so it is lost already
+            await asyncio.shield(self._renewal_task)
 
     async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         assert self._renewal_task is not None, "it was not entered"

@@ -11,6 +11,7 @@ import codecs
 import io
 import os
 import sys
+import warnings
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator
 from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
 
@@ -153,6 +154,7 @@ class AsyncWriter(_OpenFile):
         self._queue: asyncio.Queue[bytes] = asyncio.Queue(4)  # data that the upload has not consumed yet
         self._upload_task: asyncio.Task[Entry] | None = None  # starts once more than 1 MiB is written
         self._position = position
+        self._has_failed = False  # a write has failed, and neither ``close`` nor ``abort`` was called since
         self.closed = False
         self.entry: Entry | None = None
         """The new entry of the file, once it is closed."""
@@ -169,6 +171,15 @@ class AsyncWriter(_OpenFile):
         if self._upload_task is None and len(self._buffer) + len(view) <= limits.BUFFERED_BODY_BYTES_MAX:
             self._buffer += view
             return len(view)
+        try:
+            await self._stream(view)
+        except BaseException:  # also a cancellation: a part of ``data`` is missing, so ``close`` must not commit
+            self._has_failed = True
+            self._cancel()
+            raise
+        return len(view)
+
+    async def _stream(self, view: memoryview) -> None:
         if self._upload_task is None:
             self._upload_task = asyncio.create_task(self.upload(StreamBody(self._iter_queued_pieces())))
             if self._buffer:
@@ -176,7 +187,6 @@ class AsyncWriter(_OpenFile):
             self._buffer.clear()
         for start in range(0, len(view), limits.CLIENT_BLOCK_BYTES):
             await self._enqueue(self._upload_task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
-        return len(view)
 
     async def _iter_queued_pieces(self) -> AsyncIterator[bytes]:
         while piece := await self._queue.get():
@@ -193,7 +203,6 @@ class AsyncWriter(_OpenFile):
         else:
             self._queue.put_nowait(piece)
         if task.done() and piece:
-            self.closed = True
             await task
             raise RuntimeError("the server responded before the upload was complete")
 
@@ -203,7 +212,10 @@ class AsyncWriter(_OpenFile):
 
     async def close(self) -> None:
         """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``.
-        Closing it again has no effect."""
+        Raises ValueError if an earlier ``write`` has failed. Closing it again has no effect."""
+        if self._has_failed:
+            await self.abort()
+            raise ValueError("the file was discarded, because an earlier write failed or was cancelled")
         if self.closed:
             return
         self.closed = True
@@ -218,14 +230,33 @@ class AsyncWriter(_OpenFile):
             raise
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged."""
+        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
+        ``close`` has already stored the file."""
+        if self.entry is not None:
+            raise too_late_to_discard(self.entry.path)
+        self._has_failed = False
+        self._cancel()
+        if self._upload_task is not None:
+            await asyncio.gather(self._upload_task, return_exceptions=True)
+
+    def _cancel(self) -> None:
         self.closed = True
         self._buffer.clear()
         if self._upload_task is not None:
             self._upload_task.cancel()
-            await asyncio.gather(self._upload_task, return_exceptions=True)
 
-    _close_after_error = abort
+    async def _close_after_error(self) -> None:
+        if self.entry is None:
+            await self.abort()
+
+    def __del__(self) -> None:
+        if not self.closed and self._buffer:
+            message = "a raftfs file was never closed, so the data written to it is discarded"
+            warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+
+
+def too_late_to_discard(path: str) -> ValueError:
+    return ValueError(f"cannot discard the data of {path}, because the file was already closed")
 
 
 class AsyncTextReader(_OpenFile):
@@ -283,10 +314,12 @@ class AsyncTextWriter(_OpenFile):
         await self._writer.close()
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged."""
+        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
+        ``close`` has already stored the file."""
         await self._writer.abort()
 
-    _close_after_error = abort
+    async def _close_after_error(self) -> None:
+        await self._writer._close_after_error()
 
 
 F = TypeVar("F", bound=_OpenFile)

@@ -57,7 +57,8 @@ _UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation ref
 
 class Transaction:
     """The operations of a ``with fs.transaction()`` block. They are applied in order, and each sees the effects of the
-    previous ones. They are committed when the block ends, or discarded if it raises an exception."""
+    previous ones. They are committed when the block ends, or discarded if it raises an exception. After that,
+    every method raises ValueError."""
 
     def __init__(self, asked: TransactionRequest | None = None) -> None:
         """Start with the preconditions and operations of the request ``asked``, if one is given."""
@@ -75,10 +76,21 @@ class Transaction:
         self.revision_floor: StoreRevision | None = None if asked is None else asked.revision_floor
         # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
+        self._has_ended = False  # its block has ended, or its commit has started
 
     def __repr__(self) -> str:
         state = "not done" if self.result is None else f"done at revision {self.result.revision}"
         return f"<Transaction of {len(self.operations)} changes, {state}>"
+
+    def _end(self) -> None:
+        self._has_ended = True
+
+    def _require_open(self) -> None:
+        if self._has_ended:
+            raise ValueError(
+                "this transaction has ended, so the call would have no effect: make it inside the `with` block (or "
+                "before `commit`), or start a new transaction"
+            )
 
     def require(
         self, path: str, *, revision: FileRevision | None = None, exists: bool = True, type: EntryType | None = None
@@ -86,6 +98,7 @@ class Transaction:
         """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
         specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
         raises PreconditionFailed."""
+        self._require_open()
         path = paths.normalize(path)
         self.conditions.append(build_model(Precondition, path=path, exists=exists, revision=revision, type=type))
 
@@ -135,6 +148,7 @@ class Transaction:
         self.bodies[len(self.operations) - 1] = body
 
     def _add_operation(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
+        self._require_open()
         for name in fields.keys() & {"path", "source", "target"}:
             fields[name] = paths.normalize(cast("str", fields[name]))
         self.operations.append(build_model(kind, *args, **fields))
@@ -176,6 +190,7 @@ class Transaction:
     def set_version_id(self, version_id: str | None) -> None:
         """Give this ID to the version or delete marker that the last operation creates, in order to import it from
         another store. None lets the cluster choose the ID. Requires ``admin:/``."""
+        self._require_open()
         last = self.operations[-1]
         kind: Callable[..., Operation] = type(last)
         self.operations[-1] = build_model(kind, **{**dict(last), "version_id": version_id})
@@ -184,6 +199,7 @@ class Transaction:
         """Make the version that the last ``write``, ``put`` or ``compose`` creates an exact copy of another store's. It
         gets these times, inherits no metadata, and is exempt from quotas and default retentions. Requires ``admin:/``
         and data format 6."""
+        self._require_open()
         last = self.operations[-1]
         kind: Callable[..., Operation] = type(last)
         imported = build_model(ImportedVersion, created_ms=created_ms, modified_ms=modified_ms)
@@ -289,8 +305,12 @@ class TransactionMixin(BaseClientMixin):
         fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
         changed. Otherwise raises the same errors as ``write``.
         """
+        self._transport.get_session()  # a closed client fails before the block runs
         asked = Transaction()
-        yield asked
+        try:
+            yield asked
+        finally:
+            asked._end()
         with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             await self.commit(asked, lease=lease, timeout=timeout)
 
@@ -298,7 +318,8 @@ class TransactionMixin(BaseClientMixin):
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> TransactionResult:
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
-        ``transaction``."""
+        ``transaction``. Nothing can be added to it afterwards, but it can be committed again."""
+        asked._end()
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,

@@ -319,8 +319,12 @@ class Client(Configured):
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)
     def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
+        self._get_runtime()  # a closed client fails before the block runs
         tx = Transaction()
-        yield tx
+        try:
+            yield tx
+        finally:
+            tx._end()
         with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             self._run_on_loop(lambda c: c.commit(tx, lease=lease, timeout=timeout))
 

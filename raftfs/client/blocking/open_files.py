@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from raftfs import limits
-from raftfs.client.api.open_files import AsyncReader, AsyncWriter
+from raftfs.client.api.open_files import AsyncReader, AsyncWriter, too_late_to_discard
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.models import Entry
@@ -203,14 +203,18 @@ class RawWriter(io.RawIOBase):
             else:
                 self.entry = self._thread.run(self._writer.upload(self._switch_to_copy().to_body()))
         finally:
+            self._writer.closed = True  # also if the client is closed, and could not run the call
             self._drop_copy()
             super().close()
 
     def abort(self, *, wait: bool = True) -> None:
         """Discard everything that was written. ``wait``: block until the upload has stopped."""
+        if self.entry is not None:
+            raise too_late_to_discard(self.name)
         if self.closed:
             return
         super().close()
+        self._writer.closed = True  # also if the client is closed, and cannot run the abort
         self._drop_copy()
         if wait:
             self._thread.run(self._writer.abort())
@@ -250,11 +254,12 @@ class _AtomicWriteMixin(io.IOBase):
         super().close()
 
     def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged."""
+        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
+        ``close`` has already stored the file."""
         self._below.abort()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
-        if kind is not None:
+        if kind is not None and not self.closed:
             self.abort()
         self.close()
 
