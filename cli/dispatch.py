@@ -12,7 +12,7 @@ import typer
 
 import raftfs
 from raftfs_cli import selection
-from raftfs_cli.arguments import connection, verbs
+from raftfs_cli.arguments import connection, local_paths, verbs
 from raftfs_cli.shell import run_shell
 from raftfs_cli.terminal import exit_codes, help_text, help_topics, output
 
@@ -112,7 +112,7 @@ _HIDDEN_COMMANDS: Final = {
 }
 """The spellings of earlier releases and of other tools. They work without a warning, but no help lists them."""
 
-_PATH_FORMS: Final = {"history": "commands.files.history.path_form", "share": "commands.files.share.path_form"}
+_PATH_FORMS: Final = {"history": "commands.files.history.without_verb", "share": "commands.files.share.without_verb"}
 
 _HINTS_OF_GROUP: Final = {"mb": "bucket", "rb": "bucket"}
 """The aliases whose errors get the hints of another command."""
@@ -128,6 +128,10 @@ def _import(path: str) -> Any:
     return getattr(import_module(f"raftfs_cli.{module}"), name)
 
 
+def _with_shared_handling(command: Any) -> Any:
+    return local_paths.with_checked_paths(connection.with_hidden_options(command))
+
+
 def _build_command(word: str, found: Any) -> Any:
     """Return the parser for a function or a typer app, as the root command ``word``."""
     alone = typer.Typer(rich_markup_mode=None)
@@ -136,7 +140,7 @@ def _build_command(word: str, found: Any) -> Any:
     if isinstance(found, typer.Typer):
         for command in found.registered_commands:
             command.cls = help_text.CliCommand
-            command.callback = connection.with_hidden_options(command.callback)
+            command.callback = _with_shared_handling(command.callback)
         group_class = verbs.PathOrVerbGroup if word in _PATH_FORMS else verbs.VerbGroup
         alone.add_typer(
             found,
@@ -148,7 +152,7 @@ def _build_command(word: str, found: Any) -> Any:
         )
     else:
         register = alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel, hidden=is_hidden)
-        register(connection.with_hidden_options(found))
+        register(_with_shared_handling(found))
     return typer.main.get_group(alone).commands[word]
 
 
@@ -162,8 +166,7 @@ class _LazyCommands(Mapping[str, Any]):
         if word not in self._loaded:
             command = _build_command(word, _import(_COMMAND_PATHS[word]))
             if word in _PATH_FORMS:
-                command.path_form = _import(_PATH_FORMS[word])
-                command.path_command = _build_command(word, command.path_form.command)
+                command.path_command = _build_command(word, _import(_PATH_FORMS[word]))
             self._loaded[word] = command
         return self._loaded[word]
 

@@ -12,6 +12,7 @@ from typing import Any
 
 from raftfs import paths
 from raftfs.client.http import one_shot
+from raftfs.disk import remote_spellings
 from raftfs.errors import ConfigError, InvalidPath
 from raftfs_cli.process.startup import mark_cli_process
 from raftfs_cli.selection import StoreLocation, parse_location
@@ -68,7 +69,7 @@ def _try_fast_path(arguments: list[str]) -> int | None:
             return None
     try:
         location = parse_location(word) or StoreLocation(None, word)
-        if ":/" in location.path or (location.connection and (endpoints or connection)):
+        if remote_spellings.is_remote(location.path) or (location.connection and (endpoints or connection)):
             return None  # the full parser reports what is ambiguous
         try_command = _try_fast_cat if command == "cat" else _try_fast_ls
         done = try_command(location.path, endpoints, location.connection or connection)

@@ -26,7 +26,7 @@ from pydantic import (
 )
 
 from raftfs import amounts, limits
-from raftfs.disk import text_files
+from raftfs.disk import remote_spellings, text_files
 from raftfs.errors import ConfigError as ConfigError
 from raftfs.errors import InvalidRequest
 from raftfs.models.validation import wrong_fields
@@ -394,6 +394,13 @@ class NodeConfig(PublicConfig):
     backup_recipients: list[str] = []
     """Public keys from `raftfs backup keygen` or `age-keygen`. The node encrypts tokens, S3 keys, share links and
     bindings to them for `raftfs backup create`, which then needs only `reader:/`. Set the same keys on all nodes."""
+
+    @field_validator("data_dir", mode="before")
+    @classmethod
+    def _require_local(cls, given: Any) -> Any:
+        if isinstance(given, str):
+            remote_spellings.require_local(given)
+        return given
 
     @field_validator("backup_recipients")
     @classmethod

@@ -24,7 +24,7 @@ async def resolve_revision(
     client: AsyncClient, revision: StoreRevision | str | None, at: str | None
 ) -> StoreRevision | None:
     """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
-    takes precedence over a snapshot with the same name, but see ``may_be_snapshot_name``. Raises InvalidRequest."""
+    never selects a snapshot with the same name. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not is_snapshot_name(revision, at):
@@ -33,10 +33,7 @@ async def resolve_revision(
         return None if revision is None else StoreRevision(int(revision))
     name = revision if at is None else at
     if at is not None and parses_as_time(at):
-        with suppress(Forbidden):  # a client that may not list snapshots cannot use their names
-            for snapshot in await client.snapshot_list():
-                if snapshot.name == at:
-                    return snapshot.revision
+        await _reject_name_of_snapshot(client, at)
         return await client.revision_at(at)
     for snapshot in await client.snapshot_list():
         if snapshot.name == name:
@@ -48,6 +45,19 @@ async def resolve_revision(
         "snapshots)",
         outcome="not_applied",
     )
+
+
+async def _reject_name_of_snapshot(client: AsyncClient, at: str) -> None:
+    """Earlier releases took a duration such as ``1y`` for the snapshot of that name, so either may be meant."""
+    with suppress(Forbidden):  # a client that may not list snapshots cannot use their names
+        for snapshot in await client.snapshot_list():
+            if snapshot.name == at:
+                raise InvalidRequest(
+                    f'--at {at} is both a time and the name of a snapshot: write --at "{at} ago" for the time, or '
+                    f"--revision {at} for the snapshot (`raftfs snapshot create NAME --revision {at}` gives it "
+                    "another name)",
+                    outcome="not_applied",
+                )
 
 
 async def resolve_version(client: AsyncClient, path: str, revision: StoreRevision) -> FileRevision:

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import typer
 
 from raftfs.client import connections
-from raftfs.errors import NotADirectory, NotFound
+from raftfs.disk import remote_spellings
+from raftfs.errors import InvalidPath, NotADirectory, NotFound
 from raftfs_cli import selection
 from raftfs_cli.arguments.completion import complete_store_path
-from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,19 +43,40 @@ def to_store_path(word: str) -> str:
     InvalidPath."""
     if word == "-":  # standard input, for the commands that accept it
         return word
-    location = selection.parse_location(word) or selection.StoreLocation(None, word)
+    location = selection.parse_location(word)
+    if location is None:
+        reject_remote_spelling(word)
+        location = selection.StoreLocation(None, word)
     selection.add_path(location.connection)
-    _warn_if_misspelled(location.path)
     return location.path
 
 
-def _warn_if_misspelled(path: str) -> None:
-    """``prdo:/a`` is a valid path in the current cluster, but a user who has saved connections hardly means that."""
-    name, separator, _ = path.partition(":/")
-    if not separator or not connections.is_valid_name(name):
+def reject_remote_spelling(word: str) -> None:
+    """Raise InvalidPath if a path without a known prefix looks remote. ``prdo:/a`` would be a valid path in the current
+    cluster, but is far more likely a misspelled connection, or one that this machine lacks."""
+    if not remote_spellings.is_remote(word):
         return
-    if any(one.saved_by is None for one in connections.load().by_name.values()):
-        output.say(f"raftfs: warning: there is no connection named {name}, so this is the path /{path}")
+    name = word.partition(":")[0]
+    if remote_spellings.is_url(word):
+        problem = f"{word} is a URL, but a path in the store is required: write it as /DIR/FILE, or as /BUCKET/KEY"
+    elif name + ":" == selection.URI_PREFIX or connections.is_saved(name):
+        problem = f"{word} starts with a cluster's name, which this argument does not take"
+    elif connections.is_valid_name(name):
+        problem = f"{word}: there is no connection named {name} (see `raftfs connection list`)"
+    else:
+        problem = f"{word} looks like a remote location, but a path in the store is required"
+    literal = "/" + word.replace("//", "/")
+    raise InvalidPath(f"{problem}. For a path of that name in the store, write {literal}", outcome="not_applied")
+
+
+def require_plain_paths(given: PathsT) -> PathsT:
+    """Check the value of an argument whose cluster is selected by other arguments, so that it takes no prefix."""
+    if isinstance(given, str):
+        reject_remote_spelling(given)
+    elif given is not None:
+        for word in given:
+            reject_remote_spelling(word)
+    return given
 
 
 async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:

@@ -16,7 +16,9 @@ from pathlib import Path
 
 from raftfs import paths
 from raftfs.client.local.names import safe_local_path
+from raftfs.disk import remote_spellings
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
+from raftfs_cli.arguments import store_paths
 from raftfs_cli.selection import parse_location
 
 STDIO = "-"
@@ -119,6 +121,9 @@ def are_all_in_store(arguments: list[str]) -> bool:
     has_prefix = [parse_location(word) is not None for word in arguments]
     if any(has_prefix):
         return all(has_prefix)
+    for word in arguments:
+        if not os.path.lexists(word):
+            store_paths.reject_remote_spelling(word)
     reject_local_paths(arguments)
     return True
 
@@ -144,9 +149,11 @@ def resolve_store_target(source: str, target: str, *, into: bool) -> str:
     return paths.join(paths.normalize(target), name) if into else paths.normalize(target)
 
 
-def resolve_local_target(source: str, target: str, *, into: bool) -> Path:
+def resolve_local_target(source: str, target: str | Path, *, into: bool) -> Path:
     """Return the local path that ``get`` writes. The contents of the root or of ``dir/.`` go directly in ``target``."""
     if directory_of_slash_dot(source) is not None:
         return Path(target)
     name = paths.split(paths.normalize(source))[1]
-    return safe_local_path(Path(target), name) if into and name else Path(target)
+    if into and name:
+        return remote_spellings.unambiguous(safe_local_path(Path(target), name))
+    return Path(target)

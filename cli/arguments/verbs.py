@@ -2,16 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final
 
-from raftfs.errors import Forbidden
-from raftfs_cli import selection
-from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import help_text, output
-
-if TYPE_CHECKING:
-    from raftfs.client import AsyncClient
 
 _DELETING_VERBS: Final = ("delete", "remove", "revoke")
 _SYNONYMS: Final[dict[str, tuple[str, ...]]] = {
@@ -41,23 +34,17 @@ class VerbGroup(help_text.CliGroup):
         return None
 
 
-class PathForm(NamedTuple):
-    """A released command, such as ``share PATH``, that takes a store path where its group now has the verb."""
-
-    command: Callable[..., None]  # its only argument is named ``path``
-    exists: Callable[[AsyncClient, str], Awaitable[bool]]  # whether the command would find something at a path
-
-
 class PathOrVerbGroup(VerbGroup):
-    """A group with a ``PathForm``. A first argument that equals a verb is still a path if the whole command line is
-    valid in that form and the path exists, so that a script which worked with an earlier release keeps its meaning."""
+    """A group with a released form, such as ``share PATH``, that takes a store path where the verb now stands. Only the
+    command line decides which is meant: a word that equals a verb is never a path."""
 
-    path_form: PathForm
-    path_command: Any  # the parser of ``path_form.command``
+    path_command: Any  # the parser of the released form, whose only argument is named ``path``
 
     def make_context(self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any) -> Any:
         if args and not self._has_verb_or_help(args, parent):
-            return self.path_command.make_context(info_name, args, parent, **extra)
+            context = self.path_command.make_context(info_name, args, parent, **extra)
+            self._reject_verb_as_path(context)
+            return context
         words = [*args]  # parsing consumes the list
         context = super().make_context(info_name, args, parent, **extra)
         context.meta[_GROUP_ARGS_KEY] = words
@@ -72,27 +59,33 @@ class PathOrVerbGroup(VerbGroup):
         return help_option is not None and help_option.name in options
 
     def invoke(self, ctx: Any) -> Any:
-        """The server is asked only here, so that parsing and completion need no connection."""
+        try:
+            return super().invoke(ctx)
+        except output.UsageError as error:
+            if (path := self._parse_as_path(ctx)) is None or self.get_command(ctx, path) is None:
+                raise
+            problem = error.format_message().removesuffix(".")
+            ctx.fail(f"{problem}. {_literal_path_advice(path)}")
+
+    def _parse_as_path(self, ctx: Any) -> str | None:
+        """Return the path of a command line that is valid in the released form, or else None."""
         words = ctx.meta[_GROUP_ARGS_KEY]
         try:
-            as_path = self.path_command.make_context(ctx.info_name, words, ctx.parent, help_option_names=[])
+            context = self.path_command.make_context(ctx.info_name, words, ctx.parent, help_option_names=[])
         except output.UsageError:
-            return self._invoke_verb(ctx)
-        path = as_path.params["path"]
-        if path is None or not self._exists(path):
-            return self._invoke_verb(ctx)
-        with as_path:
-            return self.path_command.invoke(as_path)
+            return None
+        path: str | None = context.params["path"]
+        return path
 
-    def _invoke_verb(self, ctx: Any) -> Any:
-        selection.clear_paths()  # the verb was tried as a path of the current cluster
-        return super().invoke(ctx)
-
-    def _exists(self, path: str) -> bool:
-        try:
-            return connection.run_with_client(lambda client: self.path_form.exists(client, path))
-        except Forbidden:  # the released form would have failed too
-            return False
+    def _reject_verb_as_path(self, context: Any) -> None:
+        """In ``share --public list``, an option of the released form precedes the verb."""
+        path = context.params.get("path")
+        if path is not None and not context.resilient_parsing and self.get_command(context, path) is not None:
+            context.fail(f"{path} is a command, and must precede its options. {_literal_path_advice(path)}")
 
     def shell_complete(self, ctx: Any, incomplete: str) -> Any:
         return super().shell_complete(ctx, incomplete) or self.path_command.params[0].shell_complete(ctx, incomplete)
+
+
+def _literal_path_advice(word: str) -> str:
+    return f"For the path named {word}, write /{word}"

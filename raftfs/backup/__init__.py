@@ -17,7 +17,7 @@ from raftfs.backup.manifest import Info
 from raftfs.backup.restore import restore, restore_paths, restore_secrets
 from raftfs.backup.result import Created, Restored
 from raftfs.backup.retention import Policy, Pruned, list_backups, prune
-from raftfs.backup.store import BackupDirectory, Source
+from raftfs.backup.store import BackupDirectory, Source, local_backup_path
 from raftfs.backup.tar import TarSource
 from raftfs.backup.verify import Finding, Report, verify
 
@@ -51,5 +51,5 @@ def open_source(path: Path | str) -> Source:
     Raises NotFound, InvalidRequest if it is not a backup directory, Conflict if another process is modifying it,
     CorruptData, OSError.
     """
-    path = Path(path)
+    path = local_backup_path(path)
     return TarSource(path) if path.is_file() else BackupDirectory(path, exclusive=False)

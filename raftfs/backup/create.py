@@ -16,7 +16,7 @@ from raftfs.backup.exclusive_file import create_file_exclusively
 from raftfs.backup.lineage import newest_backup_per_history
 from raftfs.backup.report import report_backup
 from raftfs.backup.result import Created
-from raftfs.backup.store import BackupDirectory, translate_disk_full_error
+from raftfs.backup.store import BackupDirectory, local_backup_path, translate_disk_full_error
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.progress import ProgressCallback
@@ -48,8 +48,10 @@ async def create(
 
     Raises Conflict if the directory is in use or holds backups of another cluster, InvalidRequest if it contains
     unrelated files, StorageFull, CorruptData if downloaded data does not match its digest, Diverged if the store is
-    rolled back or replaced during the backup, OSError, and any error from reading the cluster.
+    rolled back or replaced during the backup, InvalidPath if ``directory`` looks like a remote location, OSError, and
+    any error from reading the cluster.
     """
+    directory = local_backup_path(directory)
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
     cluster_id = (await client.cluster_status()).cluster_id
@@ -108,6 +110,7 @@ async def create_tar_file(
     """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
     is complete and durable. Also raises AlreadyExists if ``path`` exists, and Conflict if another backup is being
     written to it."""
+    path = local_backup_path(path)
     started_s = time.monotonic()
     with translate_disk_full_error(path), create_file_exclusively(path) as stream:
         done = await _write_tar(client, stream, str(path), BackupOptions.checked(recipients, report, concurrency))

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftfs.backup.manifest import Info
-from raftfs.backup.store import BackupDirectory
+from raftfs.backup.store import BackupDirectory, local_backup_path
 from raftfs.backup.verify import ObjectReferences
 from raftfs.errors import InvalidRequest
 
@@ -56,7 +56,7 @@ class Pruned:
 def list_backups(directory: Path) -> list[Info]:
     """Return the completed backups in a directory, oldest first. Raises NotFound, InvalidRequest, Conflict,
     CorruptData."""
-    with closing(BackupDirectory(directory, exclusive=False)) as target:
+    with closing(BackupDirectory(local_backup_path(directory), exclusive=False)) as target:
         return target.list_backups()
 
 
@@ -74,6 +74,7 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
     """
     if max(policy.last, policy.daily, policy.weekly, policy.monthly) < 1:
         raise InvalidRequest("cannot prune backups: specify how many backups to keep")
+    directory = local_backup_path(directory)
     with closing(BackupDirectory(directory, exclusive=True)) as target, closing(ObjectReferences()) as references:
         infos = target.list_backups()
         groups: dict[str, list[Info]] = {}

@@ -18,7 +18,7 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.backup.manifest import Info, is_digest, peek_backup_info
-from raftfs.disk import fsync
+from raftfs.disk import fsync, remote_spellings
 from raftfs.disk.private_files import open_private
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
@@ -70,6 +70,13 @@ class Source(Protocol):
         """Iterate over informational notes, such as one about an interrupted backup."""
 
     def close(self) -> None: ...
+
+
+def local_backup_path(path: Path | str) -> Path:
+    """Return the path of a backup directory or tar file. Raises InvalidPath if it looks like a remote location."""
+    return remote_spellings.require_local(
+        path, "To keep backups off site, use a mounted network disk, or copy them with a tool such as rclone"
+    )
 
 
 @contextmanager
@@ -154,7 +161,10 @@ class BackupDirectory:
         return f"<BackupDirectory {self.path}>"
 
     def close(self) -> None:
-        os.close(self._lock_fd)
+        """Release the lock. Closing the directory again has no effect."""
+        if self._lock_fd >= 0:  # the number may belong to another file by now
+            os.close(self._lock_fd)
+            self._lock_fd = -1
 
     # Reading
 

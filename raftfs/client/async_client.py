@@ -25,6 +25,7 @@ from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
+from raftfs.disk import remote_spellings
 from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 from raftfs.paths import StorePath
@@ -136,6 +137,9 @@ class AsyncClient(FileTransferMixin):
         All bytes come from the same version, even if the download resumes after a connection failure. An existing local
         file is replaced only when the download is complete, and keeps its mode; a failed download leaves it unchanged.
         Symbolic links are followed. A pipe or device receives the data as it arrives.
+
+        Here and in the other methods that write local files, a ``local`` that looks remote, such as ``s3://bucket/a``
+        or ``host:a``, raises InvalidPath. Start it with ``./`` or make it absolute to use it literally.
 
         ``progress`` is the same as for ``put``. Raises the same errors as ``read``, OSError for the local file, and
         Conflict or Pruned if the version becomes unavailable during the download.
@@ -256,12 +260,13 @@ class AsyncClient(FileTransferMixin):
         from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync
 
+        local = remote_spellings.require_local_destination(local)
         resolved = await self._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
         omissions = Omissions(on_error)
-        summary = await local_sync.sync_from_store(self, paths.normalize(remote), Path(local), options, omissions)
+        summary = await local_sync.sync_from_store(self, paths.normalize(remote), local, options, omissions)
         omissions.raise_unless_reported()
         return summary
 
@@ -339,12 +344,13 @@ class AsyncClient(FileTransferMixin):
         from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization.two_way import sync_two_way
 
+        local = remote_spellings.require_local_destination(local)
         internal_patterns = [
-            *temporary_files.internal_exclude_patterns(Path(local)),
+            *temporary_files.internal_exclude_patterns(local),
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
         return await sync_two_way(
-            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).with_priority_patterns(internal_patterns),
+            self, local, paths.normalize(remote), ExcludeRules(exclude).with_priority_patterns(internal_patterns),
             dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
             resync=resync, trash_days=trash_days,
         )  # fmt: skip
@@ -389,6 +395,7 @@ class AsyncClient(FileTransferMixin):
         Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
         invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
         """
+        local = remote_spellings.require_local_destination(local)
         top, revision = paths.normalize(remote), await self._resolve_revision(revision, at)
         entries: list[Entry] = []
         omissions = Omissions(on_error)
@@ -405,10 +412,10 @@ class AsyncClient(FileTransferMixin):
         files = [entry for entry in entries if entry.type == "file"]
 
         def to_local(path: str) -> Path:
-            return local_names.safe_local_path(Path(local), paths.relative_to(path, top))
+            return local_names.safe_local_path(local, paths.relative_to(path, top))
 
         names = dict.fromkeys(paths.relative_to(entry.path, top) for entry in entries)
-        await asyncio.to_thread(local_names.check_name_collisions, Path(local), names)
+        await asyncio.to_thread(local_names.check_name_collisions, local, names)
         await asyncio.to_thread(transfer.create_directories, map(to_local, [top, *directories]))
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(to_local, [top, *directories]))
         with progress_reporter(progress, top) as report:
@@ -432,5 +439,5 @@ class AsyncClient(FileTransferMixin):
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:
-    path = Path(local)
+    path = remote_spellings.require_local_destination(local)
     return local_names.safe_local_path(path, paths.split(remote)[1]) if path.is_dir() else path

@@ -32,6 +32,7 @@ from raftfs.client.connections import Connection
 from raftfs.client.local.names import safe_local_path
 from raftfs.client.options import Options
 from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
+from raftfs.disk import remote_spellings
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,
@@ -388,6 +389,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     ) -> None:  # fmt: skip
         path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
+            remote_spellings.require_local_destination(lpath)
             if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not a name chosen by the caller
                 safe_local_path(Path(), name)
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)

@@ -18,6 +18,8 @@ from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.implementations.local import LocalFileSystem, make_path_posix, trailing_sep
 from fsspec.utils import other_paths
 
+from raftfs.disk import remote_spellings
+
 _CHARACTER_CLASS: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
 
 
@@ -76,6 +78,8 @@ class LiteralPathFileSystem(AsyncFileSystem):
         self, rpath: Any, lpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
         maxdepth: int | None = None, **options: Any,
     ) -> Any:  # fmt: skip
+        for one in lpath if isinstance(lpath, list) else [lpath]:
+            remote_spellings.require_local_destination(one)  # before fsspec makes it absolute
         if not isinstance(lpath, list) and await self._exists_and_looks_like_glob(rpath):
             lpath = make_path_posix(lpath)
             found = await self._expand_literal_path(rpath, recursive, maxdepth)

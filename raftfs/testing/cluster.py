@@ -20,6 +20,7 @@ from signal import SIGCONT, SIGKILL, SIGTERM
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
+from raftfs.disk import remote_spellings
 from raftfs.errors import ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.net.tls import client_context
 from raftfs.net.tokens import read_or_create_token
@@ -85,7 +86,9 @@ class LocalCluster:
         **node_options: Any,
     ) -> None:
         self._temporary = dir is None
-        directory = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
+        directory = remote_spellings.require_local_destination(
+            tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir
+        )
         # Only a new cluster can change its ports, because they are part of the members' addresses.
         self._may_change_ports = not port and not ClusterLayout.exists(directory)
         self._layout = ClusterLayout.load_or_create(directory, nodes, port, node_options, tls, auth, s3, workers)
@@ -502,6 +505,8 @@ class LocalCluster:
         last lines of the log, if a server crashes or is not ready after ``timeout_s``.
         """
         waiting = list(names) or [name for name in self.servers if self._is_expected_to_be_running(name)]
+        if not waiting:
+            raise ClusterError("no server of this cluster is running: start it with `up`, or in a `with` block")
         deadline = time.monotonic() + timeout_s
         while waiting:
             name = waiting[0]

@@ -12,6 +12,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
@@ -60,6 +61,22 @@ def test_error_that_ansible_would_ignore_is_rejected(
 ) -> None:
     (tmp_path / "hosts.yml").write_text(inventory)
     assert reason in run_expecting_failure(tmp_path, "site.yml", *options)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("variable", ["raftfs_backup_dir", "raftfs_data_dir"])
+def test_remote_location_is_rejected_as_a_directory(tmp_path: Path, variable: str) -> None:
+    (tmp_path / "hosts.yml").write_text("all: {hosts: {n1: {ansible_connection: local}}}")
+    tasks = yaml.safe_load((DEPLOY / "roles/raftfs/tasks/inventory.yml").read_text())
+    play = {
+        "hosts": "all",
+        "gather_facts": False,
+        "vars_files": [str(DEPLOY / "roles/raftfs/defaults/main.yml")],
+        "tasks": [task for task in tasks if task["name"] == "Validate the directories"],
+    }
+    (tmp_path / "play.yml").write_text(yaml.safe_dump([play]))
+    output = run_expecting_failure(tmp_path, str(tmp_path / "play.yml"), "-e", f"{variable}=s3://backups/nightly")
+    assert f"{variable} (s3://backups/nightly)" in output
 
 
 @pytest.mark.cluster

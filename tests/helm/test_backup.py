@@ -63,6 +63,7 @@ def test_absent_values_have_their_defaults(objects: Objects) -> None:
     [
         ({"members": {}}, "requires members.config.backup_recipients"),
         ({"backup": {"enabled": True}}, "backup.claimName is required"),
+        ({"backup": {"enabled": True, "claimName": "s3://backups"}}, "not the name of a PersistentVolumeClaim"),
     ],
 )
 def test_incomplete_values_are_rejected(changes: dict[str, Any], message: str) -> None:

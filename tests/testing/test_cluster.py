@@ -195,3 +195,8 @@ def test_detached_servers_outlive_their_parent(tmp_path: Path) -> None:
         cluster.down()
     assert cluster.process("n1") is None
     assert cluster.process("frontend") is None
+
+
+def test_a_cluster_that_is_not_running_is_not_ready(tmp_path: Path) -> None:
+    with pytest.raises(ClusterError, match="no server of this cluster is running"):
+        LocalCluster(nodes=1, dir=tmp_path).wait_ready()

@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.progress import Quiet, open_progress_meter
 
@@ -27,9 +28,19 @@ TAR_SUFFIX: Final = ".tar"
 
 app = typer.Typer(help="Back up and restore a cluster: files, versions, snapshots and configuration.")
 
+
+def _parse_backup_path(word: str) -> Path:
+    from raftfs.backup.store import local_backup_path
+
+    with parsing_option():
+        return local_backup_path(word)
+
+
 Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
-BackupSource = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
-BackupDir = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
+BackupSource = Annotated[
+    Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.", parser=_parse_backup_path)
+]
+BackupDir = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.", parser=_parse_backup_path)]
 WithObjectLock = Annotated[
     bool | None,
     typer.Option(
@@ -94,7 +105,7 @@ def keygen(
 @connection.with_client_options
 def create(
     target: Annotated[
-        str, typer.Argument(metavar="DEST", help="A backup directory, a new .tar file, or - for a tar stream.")
+        str, typer.Argument(metavar="DEST", help="A local backup directory, a new .tar file, or - for a tar stream.")
     ],
     recipient: Annotated[
         list[str] | None,
@@ -123,6 +134,7 @@ def create(
     """
     from raftfs import backup
 
+    path = _parse_backup_path(target)
     with open_progress_meter("saved", quiet=quiet, to_stdout=True) as meter:
         report = meter.add_transfer()
 
@@ -135,8 +147,8 @@ def create(
                     )
                 return await backup.create_tar(client, sys.stdout.buffer, **options)
             if target.endswith(TAR_SUFFIX):
-                return await backup.create_tar_file(client, Path(target), **options)
-            return await backup.create(client, Path(target), full=full, **options)
+                return await backup.create_tar_file(client, path, **options)
+            return await backup.create(client, path, full=full, **options)
 
         with output.exit_on_broken_pipe():
             connection.wait_for_first_contact()

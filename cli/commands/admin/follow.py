@@ -19,7 +19,7 @@ from raftfs.client import connections
 from raftfs.errors import InvalidRequest, NotFound
 from raftfs.wording import plural
 from raftfs_cli import selection
-from raftfs_cli.arguments import connection
+from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
@@ -58,7 +58,12 @@ TargetToken = Annotated[str | None, _text_option(metavar="TOKEN", help="Access t
 TargetCa = Annotated[str | None, _text_option(metavar="FILE", help="CA certificate of the target. Default: --ca.")]
 TargetCert = Annotated[str | None, _text_option(metavar="FILE", help="Client certificate for the target.")]
 TargetKey = Annotated[str | None, _text_option(metavar="FILE", help="Private key for --to-cert.")]
-Paths = Annotated[list[str] | None, typer.Argument(metavar="[PATH]...", help="Files or directories. Default: /.")]
+Paths = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[PATH]...", help="Files or directories. Default: /.", callback=store_paths.require_plain_paths
+    ),
+]
 Rates = Annotated[
     list[str] | None,
     _text_option(

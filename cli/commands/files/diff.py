@@ -17,7 +17,7 @@ import typer
 from raftfs import paths
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
 from raftfs.revisions import StoreRevision
-from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.arguments import connection, local_paths, revisions
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.arguments.store_paths import to_store_path
 from raftfs_cli.commands.files.sync import SyncSide
@@ -88,6 +88,9 @@ def diff(
 def _parse_diff_operands(old: str, new: str | None) -> tuple[SyncSide, SyncSide]:
     words = [old] if new is None else [old, new]
     in_store = [word for word in words if parse_location(word) is not None] or words
+    for word in words:
+        if word not in in_store:
+            local_paths.require_source(word, local_paths.CONNECTIONS_ADVICE)
     found = [SyncSide(path=to_store_path(word)) if word in in_store else SyncSide(Path(word)) for word in words]
     return found[0], found[-1]
 

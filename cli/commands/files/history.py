@@ -11,7 +11,7 @@ from raftfs import paths
 from raftfs.errors import NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs.revisions import StoreRevision
-from raftfs_cli.arguments import connection, revisions, store_paths, verbs
+from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.commands.files.restore import restore as roll_back
@@ -94,7 +94,7 @@ def delete_version(
 
 
 @connection.with_client_options
-def _history_without_verb(
+def without_verb(
     path: _Path,
     limit: _Limit = 100,
     before: _Before = None,
@@ -114,14 +114,6 @@ def _history_without_verb(
     if option := next(filter(given.get, given), None):
         raise typer.BadParameter("this option belongs to `raftfs history delete`", param_hint=option)
     list_versions(path=path, limit=limit, before=before, at=at)
-
-
-async def _has_history(client: AsyncClient, path: str) -> bool:
-    found = await client.history(path, limit=1)
-    return bool(found.versions) or found.next is not None
-
-
-path_form = verbs.PathForm(_history_without_verb, _has_history)
 
 
 def _format_versions(versions: list[Version]) -> list[str]:

@@ -17,7 +17,7 @@ from raftfs.client.procfs import Stat
 from raftfs.errors import ConfigError, LeaseLost
 from raftfs.limits import LEASE_MS_MAX, LEASE_MS_MIN, LEASE_S_DEFAULT
 from raftfs_cli import selection
-from raftfs_cli.arguments import connection
+from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.terminal import output
 
@@ -32,7 +32,17 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 
 app = typer.Typer(help="Use leases (distributed locks) to run a command on one client at a time.")
 
-Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the lease; may contain slashes.")]
+
+def _reject_cluster_prefix(name: str) -> str:
+    """``job:nightly`` is an ordinary name for a lease, but ``prod:/nightly`` would be held in the wrong cluster."""
+    if name.partition(":")[2].startswith("/"):
+        store_paths.reject_remote_spelling(name)
+    return name
+
+
+Name = Annotated[
+    str, typer.Argument(metavar="NAME", help="Name of the lease; may contain slashes.", callback=_reject_cluster_prefix)
+]
 
 
 @app.command()

@@ -15,7 +15,7 @@ from raftfs import limits, paths
 from raftfs.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.errors import ConfigError, NotFound
 from raftfs.net.addresses import names_this_machine
-from raftfs_cli.arguments import connection, store_paths, verbs
+from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 
@@ -89,6 +89,8 @@ def delete(
     ],
 ) -> None:
     """Revoke a share link or a public path. The files stay."""
+    if not share.startswith(("http://", "https://")):  # a link; a share's name has no colon
+        share = store_paths.to_store_path(share)
     connection.run_with_client(lambda client: client.unshare(share))
     output.result({"revoked": share}, f"{share}: revoked")
     if share.startswith("/"):
@@ -105,7 +107,7 @@ def revoke_acls(path: Annotated[str, store_paths.path_argument(help="A file or d
 
 
 @connection.with_client_options
-def _share_without_verb(
+def without_verb(
     path: Annotated[str | None, store_paths.path_argument(metavar="[PATH]", help="A file or directory.")] = None,
     expires: _Expires = None,
     password: _Password = False,
@@ -113,7 +115,9 @@ def _share_without_verb(
     no_listing: _NoListing = False,
     list_: Annotated[bool, typer.Option("--list", hidden=True)] = False,
     revoke: Annotated[str | None, typer.Option(hidden=True)] = None,
-    acls_path: Annotated[str | None, typer.Option("--revoke-acls", hidden=True)] = None,
+    acls_path: Annotated[
+        str | None, typer.Option("--revoke-acls", hidden=True, callback=store_paths.strip_store_prefix)
+    ] = None,
 ) -> None:
     """The same as `raftfs share create`. `raftfs share --help` lists the other commands."""
     if [path is not None, list_, revoke is not None, acls_path is not None].count(True) != 1:
@@ -128,9 +132,6 @@ def _share_without_verb(
         revoke_acls(path=acls_path)
     else:
         list_shares()
-
-
-path_form = verbs.PathForm(_share_without_verb, lambda client, path: client.exists(path))
 
 
 def _warn_if_still_public(path: str) -> None:

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 import typer
 
 from raftfs import limits
+from raftfs.disk import remote_spellings
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli import selection
-from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.arguments import connection, local_paths, revisions
 from raftfs_cli.arguments.amounts import parse_days
 from raftfs_cli.arguments.completion import complete_local_or_remote
 from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFileReporter
@@ -133,7 +134,7 @@ def sync(
     The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
     only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
     """
-    sides = parse_sync_side(source), parse_sync_side(target)
+    sides = parse_sync_side(source, is_written=both), parse_sync_side(target, is_written=True)
     if not source or not target or ((delete or both) and any("//" in side.path for side in sides)):
         raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
     _reject_conflicting_options(sides, both=both, changes=delete or update, at=at)
@@ -271,12 +272,15 @@ def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
     return patterns
 
 
-def parse_sync_side(word: str) -> SyncSide:
+def parse_sync_side(word: str, *, is_written: bool = False) -> SyncSide:
     """Parse a local path, ``raftfs:/PATH``, ``NAME:/PATH`` or ``URL:/PATH``. Raises InvalidPath."""
     if (location := selection.parse_location(word)) is not None:
         return SyncSide(path=location.path, connection=location.connection)
     if found := _URL_AND_PATH.fullmatch(word):
         return SyncSide(path=found[2], url=found[1])
+    if is_written:
+        return SyncSide(remote_spellings.require_local(word, local_paths.CONNECTIONS_ADVICE))
+    local_paths.require_source(word, local_paths.CONNECTIONS_ADVICE)
     return SyncSide(Path(word))
 
 

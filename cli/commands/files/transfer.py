@@ -12,10 +12,11 @@ from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from raftfs import limits, paths
+from raftfs.disk import remote_spellings
 from raftfs.errors import Forbidden, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.revisions import FileRevision
 from raftfs.wording import plural
-from raftfs_cli.arguments import connection, store_paths, targets
+from raftfs_cli.arguments import connection, local_paths, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.selection import parse_location
 from raftfs_cli.terminal import output
@@ -69,6 +70,8 @@ def put(
         raise InvalidRequest(
             f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
         )
+    for source in sources:
+        local_paths.require_source(source, local_paths.CONNECTIONS_ADVICE)
     sources = targets.expand_local_globs(sources)
     target = store_paths.to_store_path(target)
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
@@ -188,6 +191,7 @@ def append(
 
     The file and its parent directories are created if they do not exist.
     """
+    local_paths.require_source(source)
     with contextlib.ExitStack() as stack:
         data = _unbuffered_stdin() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
 
@@ -231,20 +235,21 @@ def get(
             raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
         _download_to_stdout(sources, quiet)
         return
+    destination = remote_spellings.require_local(target, local_paths.CONNECTIONS_ADVICE)
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
         options = connection.read_option_kwargs()
         found = await store_paths.expand_globs(client, sources, **options)
-        into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
+        into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or destination.is_dir()
         entries = [await _stat_source(client, targets.directory_of_slash_dot(one) or one, options) for one in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
-        local_paths = [targets.resolve_local_target(source, target, into=into) for source in found]
-        targets.reject_duplicate_targets(local_paths)
+        files = [targets.resolve_local_target(source, destination, into=into) for source in found]
+        targets.reject_duplicate_targets(files)
         return [
             await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions)
-            for entry, local in zip(entries, local_paths, strict=True)
+            for entry, local in zip(entries, files, strict=True)
         ]
 
     with reporting_omissions() as omissions:

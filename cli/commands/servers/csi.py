@@ -13,13 +13,20 @@ import typer
 from raftfs import amounts, limits
 from raftfs.csi.volumes import ROOT_DEFAULT
 from raftfs.errors import ConfigError
-from raftfs_cli.arguments import connection
+from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option, size_parser
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.terminal import output
 
 DriverName = Annotated[str, typer.Option(metavar="NAME", help="Name of the CSIDriver object.")]
-Root = Annotated[str, typer.Option(metavar="PATH", help="Directory of the store that contains the volumes.")]
+Root = Annotated[
+    str,
+    typer.Option(
+        metavar="PATH",
+        help="Directory of the store that contains the volumes.",
+        callback=store_paths.require_plain_paths,
+    ),
+]
 StateDirectory = Annotated[
     Path, typer.Option(metavar="DIR", help="Directory on a tmpfs that the plugin and the mounter share.")
 ]

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 
 from raftfs import amounts
+from raftfs.disk import remote_spellings
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, revisions
@@ -88,17 +89,22 @@ def mount(
     """Mount the store, or one of its directories, with FUSE. Unmount it with `raftfs umount DIR`.
 
     `raftfs mount status [DIR...]` lists the files that could not be saved and where their data is kept, and exits with
-    code 1 if there are any. If a directory named `status` exists here, add a DIR, or that directory is mounted.
+    code 1 if there are any. To mount on a directory named `status`, write `./status`.
     """
     _require_linux()
     if status:
         _list_unsaved_and_fail_if_any(words or [])
         return
-    if words and _starts_with_status_verb(words):
+    if words and words[0] == "status":
+        if options or foreground or revision is not None or at is not None:
+            raise typer.BadParameter(
+                "`mount status` takes no mount options. For a mount point named status, write ./status"
+            )
         _list_unsaved_and_fail_if_any(words[1:])
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
+    mount_point = remote_spellings.require_local(words[-1]).absolute()
     urls, path = _parse_urls_and_path(words[0]) if len(words) == 2 else ("", "/")
     parsed = _parse_options(options)
     with gc_paused():
@@ -112,7 +118,7 @@ def mount(
     if urls:
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
-        Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
+        mount_point, path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
         writeback=parsed.writeback, copy_links=parsed.copy_links, exit_on_rollback=parsed.exit_on_rollback,
         soft_stat=parsed.soft_stat, options=parsed.kernel, **_parse_cache_options(options),
         budget=Budget(**_parse_budget_options(options)),
@@ -149,13 +155,6 @@ def _require_linux() -> None:
         )
 
 
-def _starts_with_status_verb(words: list[str]) -> bool:
-    """`mount status` has always mounted the store on ./status, and still does if that directory exists."""
-    if words == ["status"]:
-        return not os.path.isdir("status")
-    return words[0] == "status"
-
-
 def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
     """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
     if not revisions.is_snapshot_name(revision, at):
@@ -175,7 +174,7 @@ def _list_unsaved_and_fail_if_any(words: list[str]) -> None:
     """List the unsaved files of the given mounts, or of all of this user's mounts. Exit with 1 if there are any."""
     from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 
-    mount_points = {str(Path(word).absolute()) for word in words}
+    mount_points = {str(remote_spellings.require_local(word).absolute()) for word in words}
     unsaved = [
         one for one in list_unsaved(default_unsaved_directory()) if not mount_points or one.mount in mount_points
     ]

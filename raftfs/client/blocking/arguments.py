@@ -9,13 +9,14 @@ from __future__ import annotations
 import inspect
 import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from pathlib import Path
 from types import UnionType
 from typing import Any, Final, Union, get_args, get_origin
 
 from raftfs.client.callbacks import CallbackRelay
 
 _KINDS_WITH_CODE: Final = (Callable, os.PathLike, Mapping, Sequence, Collection, Iterable)
-_PLAIN_TYPES: Final = (str, bytes, list, tuple, dict, set, frozenset)
+_PLAIN_TYPES: Final = (str, bytes, list, tuple, dict, set, frozenset, type(Path()))
 _CONTENT_PARAMETER: Final = "data"
 
 

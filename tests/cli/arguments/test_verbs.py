@@ -102,19 +102,32 @@ def test_share_creates_lists_and_deletes(cli: _Cli) -> None:
     assert "--for" not in cli.text("share create --help")
 
 
-def test_a_path_that_equals_a_verb_keeps_its_released_meaning(cli: _Cli) -> None:
-    assert cli.code("history delete") == cli.code("share create") == exit_codes.USAGE
-    cli.write("/list", "a")
-    cli.write("/delete", "1", "2")
-    for line in ("share list", "share --for 1h list", "share delete --for 1h"):
-        cli.text(f"share delete {cli.json(line)['link']}")
-    assert cli.json("share ls") == {"shares": []}
-    assert "List the shares" in cli.text("share list --help")
-    cli.text("rm /list /delete")
+def test_stored_paths_never_decide_between_a_verb_and_a_path(cli: _Cli, raftfs: Raftfs) -> None:
+    root: Any = typer.main.get_group(app)
+    for group in ("share", "history"):
+        for word in (*root.commands[group].commands, "ls", "rm"):
+            lines = [[group, word], [group, word, "--public"], [group, "--public", word], [group, word, "--forget=1"]]
+            before = [raftfs(*line) for line in lines]
+            cli.write(f"/{word}", "a")
+            assert [raftfs(*line) for line in lines] == before
+            cli.text(f"rm /{word}")
     assert cli.json("share list") == {"shares": []}
-    newest, _ = cli.json("history delete")["versions"]  # a deleted file still has a history
-    cli.text(f"history delete --forget {newest['at']}")
-    assert len(cli.json("history list delete")["versions"]) == 1
+    for line in (
+        "share create",
+        "share list --for 1h",
+        "share --for 1h list",
+        "history delete",
+        "history --limit 1 ls",
+    ):
+        done = raftfs(*line.split())
+        assert (done.code, ", write /" in done.err) == (exit_codes.USAGE, True), done
+    cli.write("/list", "a")
+    cli.write("/verbless", "a")
+    for path in ("/list", "raftfs:list", "verbless"):
+        cli.text(f"share delete {cli.json(f'share {path} --for 1h')['link']}")
+        assert cli.text(f"history {path}") == cli.text(f"history list {path}")
+    cli.text("share /list")
+    cli.text("share delete raftfs:/list")
 
 
 def test_trash_lists_and_restores(cli: _Cli, raftfs: Raftfs) -> None:
@@ -251,7 +264,9 @@ def test_mount_status_and_umount(
     assert cli.text("mount status") == cli.text("mount --status") == "all files are saved\n"
     Path("status").mkdir()
     assert cli.code("umount status") == exit_codes.USAGE
-    assert process("mount", "status").code == exit_codes.OK  # the directory exists now, so this is the released form
+    assert process("mount", "status").out == "all files are saved\n"
+    assert cli.code("mount status -o ro") == exit_codes.USAGE
+    assert process("mount", "./status").code == exit_codes.OK
     try:
         with Path("status/mounted").open("w") as file:
             file.write("a")

@@ -101,4 +101,7 @@ def test_a_snapshot_named_like_a_duration_stays_reachable(raftfs: Raftfs) -> Non
     raftfs("mkdir", "-p", "/then/old")
     raftfs("snapshot", "create", "1y")
     raftfs("mkdir", "/then/new")
-    assert raftfs("ls", "/then", "--at", "1y").out.split() == ["old/"]
+    ambiguous = raftfs("ls", "/then", "--at", "1y")
+    assert (ambiguous.code, "--revision 1y" in ambiguous.err) == (2, True)
+    assert "name of a snapshot" not in raftfs("ls", "/then", "--at", "1y ago").err
+    assert raftfs("ls", "/then", "--revision", "1y").out.split() == ["old/"]

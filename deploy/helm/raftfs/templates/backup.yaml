@@ -3,6 +3,9 @@
 {{- if or $values.enabled $values.restorePod }}
 {{- $name := include "raftfs.name" . }}
 {{- $claim := required "backup.claimName is required: create a claim on storage outside the cluster (docs/operations/kubernetes-backup.md)" $values.claimName }}
+{{- if regexMatch "[:/]" (toString $claim) }}
+{{- fail (printf "backup.claimName: %s is not the name of a PersistentVolumeClaim. Backups are written to a volume, not to a URL or a remote location" $claim) }}
+{{- end }}
 {{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim }}
 {{- if eq (dig "metadata" "annotations" "volume.kubernetes.io/storage-provisioner" "" .) $.Values.csi.driverName }}
 {{- fail (printf "backup.claimName: %s is a volume of the store that it would back up. Use storage outside the cluster" $claim) }}

@@ -23,6 +23,15 @@
     quiet: true
   run_once: true
 
+- name: Validate the directories
+  ansible.builtin.assert:
+    that: raftfs_data_dir is match('/') and raftfs_backup_dir is match('/')
+    fail_msg: >-
+      raftfs_data_dir ({{ raftfs_data_dir }}) and raftfs_backup_dir ({{ raftfs_backup_dir }}) must be absolute paths on
+      {{ inventory_hostname }}, not URLs or remote locations. To keep backups off site, mount a network disk and set
+      raftfs_backup_mount.
+    quiet: true
+
 - name: Validate the root token
   ansible.builtin.assert:
     that: raftfs_root_token is match('^(raftfs_[A-Za-z0-9_-]{43})?$')

@@ -1,0 +1,72 @@
+"""Arguments that are local paths. Each is checked as it was typed, because a ``Path`` loses both the second slash of a
+URL and the ``./`` that makes a name literal."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import os
+from collections.abc import Callable
+from copy import copy
+from pathlib import Path
+from typing import Annotated, Any, Final, get_args
+
+from raftfs.disk import remote_spellings
+from raftfs_cli.arguments.amounts import parsing_option
+
+CONNECTIONS_ADVICE: Final = "`raftfs connection list` shows the names that can start a path in a store"
+"""For commands that also accept ``NAME:/PATH``, where a remote spelling is probably a misspelled name."""
+
+
+def require_source(word: str, advice: str = "") -> None:
+    """Raise InvalidPath if a local path that is only read looks remote. An existing one is accepted unless it is a URL,
+    because a shell expands ``*`` to names without ``./``."""
+    if remote_spellings.is_url(word) or not os.path.lexists(word):
+        remote_spellings.require_local(word, advice)
+
+
+def with_checked_paths(command: Any) -> Callable[..., None]:
+    """Make a command reject a remote location in each parameter of type Path, and in each one that is shown as FILE.
+    A parameter with its own ``parser`` is left to that."""
+    signature = inspect.signature(command, eval_str=True)
+    parameters = [_with_parser(one) for one in signature.parameters.values()]
+
+    @functools.wraps(command)
+    def run(**given: Any) -> None:
+        command(**given)
+
+    run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+    run.__annotations__ = {one.name: one.annotation for one in parameters}
+    return run
+
+
+def _with_parser(parameter: inspect.Parameter) -> inspect.Parameter:
+    if not get_args(parameter.annotation):  # typer's context
+        return parameter
+    kind, declaration = get_args(parameter.annotation)
+    if declaration.parser is not None:
+        return parameter
+    declaration = copy(declaration)
+    if _is_or_contains_path(kind):
+        declaration.parser = _parse_path
+    elif declaration.metavar in ("FILE", "[FILE]"):
+        declaration.parser = _parse_input_file
+    return parameter.replace(annotation=Annotated[kind, declaration])
+
+
+def _is_or_contains_path(kind: Any) -> bool:
+    return kind is Path or any(map(_is_or_contains_path, get_args(kind)))
+
+
+def _parse_path(given: str | Path) -> Path:
+    word = str(given)  # a default is a Path already
+    if os.path.isfile(word):  # an input; no command overwrites a file that such a parameter names
+        return Path(_parse_input_file(word))
+    with parsing_option():
+        return remote_spellings.require_local(word)
+
+
+def _parse_input_file(word: str) -> str:
+    with parsing_option():
+        require_source(word)
+    return word
