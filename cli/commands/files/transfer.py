@@ -227,7 +227,12 @@ def get(
     A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
     sources, target = targets.split_sources_and_target(arguments, ".")
-    if parse_location(target):
+    if parse_location(target):  # one more source, if it is written like another one
+        if not any(map(parse_location, sources)):
+            raise InvalidRequest(
+                f"{target} is a path in the store, but the destination must be local: copy within a store with `raftfs "
+                f"cp`, or add a destination. For a local path of that name, write ./{target}"
+            )
         sources, target = arguments, "."
     sources = store_paths.strip_store_prefix(sources)
     if target == targets.STDIO or _is_stdout(target):

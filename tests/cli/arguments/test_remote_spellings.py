@@ -130,6 +130,7 @@ def test_commands_reject_remote_spellings_and_change_nothing(
                 done = raftfs(*line.format(word).split())
                 assert (done.code, "of that name" in done.err) == (exit_codes.USAGE, True), (line, word, done)
         for line in (
+            "get -r /dir raftfs:",
             "lease run prdo:/x -- true",
             "mount prdo:/x .",
             "mount s3://bucket .",
