@@ -96,11 +96,7 @@ def mount(
         _list_unsaved_and_fail_if_any(words or [])
         return
     if words and words[0] == "status":
-        if options or foreground or revision is not None or at is not None:
-            raise typer.BadParameter(
-                "`mount status` takes no mount options. For a mount point named status, write ./status"
-            )
-        _list_unsaved_and_fail_if_any(words[1:])
+        _run_status_verb(words[1:], has_mount_options=bool(options or foreground or revision or at))
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
@@ -153,6 +149,14 @@ def _require_linux() -> None:
         raise ConfigError(
             "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
         )
+
+
+def _run_status_verb(directories: list[str], *, has_mount_options: bool) -> None:
+    if has_mount_options:
+        raise typer.BadParameter(
+            "`mount status` takes no mount options. For a mount point of that name, write ./status"
+        )
+    _list_unsaved_and_fail_if_any(directories)
 
 
 def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
