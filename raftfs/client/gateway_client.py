@@ -54,6 +54,7 @@ from raftfs.net.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
 from raftfs.net.key_listing import KeyListingPage
 from raftfs.net.local_reads import HEARTBEAT_TARGET, LocalResponse
 from raftfs.net.tokens import digest_of
+from raftfs.net.upload_names import Owner
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, response_url
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
@@ -431,7 +432,7 @@ class GatewayClient(AsyncClient):
             async for piece in pieces:
                 yield piece
 
-    def private_uploads(self, owner: str | None = None) -> PrivateUploads:
+    def private_uploads(self, owner: Owner | None = None) -> PrivateUploads:
         return PrivateUploads(self._transport, owner)
 
     async def delete_upload(self, name: str) -> None:

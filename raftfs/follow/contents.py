@@ -14,10 +14,11 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
-from raftfs.client.api.staging import ContentStager, try_delete_upload
+from raftfs.client.api.staging import ContentStager
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.private_uploads import Renewer, discard_uploads
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
@@ -122,10 +123,12 @@ async def upload_missing_chunks(
     reader: SourceReader,
     target: RemoteTree,
     files: Sequence[EntryDiff],
+    renewer: Renewer,
     failed: dict[tuple[str, int], str] | None = None,
 ) -> list[StagedContent]:
     """Upload the chunks that the target lacks, and return each file's staged content. If the source cannot read a file,
-    its content is invalid and ``failed[path, revision]`` gets the reason; without ``failed``, raise the error."""
+    its content is invalid and ``failed[path, revision]`` gets the reason; without ``failed``, raise the error.
+    Small contents are private uploads, so the caller must keep ``renewer`` running until it has committed them."""
 
     @contextmanager
     def record_failure(version: tuple[str, int]) -> Iterator[None]:
@@ -165,7 +168,10 @@ async def upload_missing_chunks(
 
     await for_each(small, read, reader.jobs)
     await for_each((body for _, _, body in runs), check, reader.jobs)
-    async with ContentStager(target.client._transport) as stager:
+    if not runs:
+        return contents
+    renewer.start()
+    async with ContentStager(target.client._transport, renewer.owner) as stager:
 
         async def send(run: tuple[list[Slice | Held], int, _ConsecutiveChunksBody]) -> None:
             parts, number, body = run
@@ -178,8 +184,8 @@ async def upload_missing_chunks(
 
         await for_each(runs, send, reader.jobs)
         await stager.flush_last_batch()
-    unused = (body.upload_name for _, _, body in runs if body.version in (failed or ()))
-    await for_each(unused, lambda name: try_delete_upload(target.client._transport, name), reader.jobs)
+    unused = [body.upload_name for _, _, body in runs if body.version in (failed or ())]
+    await discard_uploads(target.client._transport, unused)
     return contents
 
 

@@ -16,6 +16,7 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
+from raftfs.client.http.private_uploads import Renewer
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
@@ -199,7 +200,9 @@ class FailbackMerge:
             if (theirs and theirs.revision) == (expected and expected.revision):
                 break
         reused = theirs if path == new.path else None
-        (content,) = await upload_missing_chunks(self._reader, now, [EntryDiff(new, reused, self._old_tree.revision)])
+        renewer = Renewer(now.client._transport)
+        difference = EntryDiff(new, reused, self._old_tree.revision)
+        (content,) = await upload_missing_chunks(self._reader, now, [difference], renewer)
         txn = Transaction()
         (txn.write if isinstance(content, bytes) else txn.compose)(
             path, content, content_type=new.content_type, metadata=new.metadata, parents=True,  # type: ignore[arg-type]
@@ -210,6 +213,7 @@ class FailbackMerge:
         if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):
             txn.set_metadata(path, changes)
         written = (await self._commit(txn, new.author)).results[-1]
+        renewer.stop()
         await self._copy_lock(new.path, path, written.revision)
         if new.public:
             log.warning("%s is merged as a private file, although it was public on %s", path, self._name)

@@ -7,7 +7,7 @@ from typing import Final
 
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
-from raftfs.client.api.staging import try_delete_upload
+from raftfs.client.http.private_uploads import discard_uploads
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree, diff_trees
 from raftfs.follow.failures import path_too_long_message
@@ -60,5 +60,5 @@ async def drop_obsolete_uploads(source: RemoteTree, target: Standby) -> None:
             page = await target.client._fetch_json(listing, UploadList)
             for upload in page.uploads:
                 if not await file_versions_at([source], upload.path):
-                    await try_delete_upload(target.client._transport, upload.name)
+                    await discard_uploads(target.client._transport, [upload.name])
             after = page.next

@@ -13,6 +13,7 @@ from raftfs.buckets import NULL_ID
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.checksums import CHECKSUMS_KEY
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
+from raftfs.client.http.private_uploads import Renewer
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
@@ -60,6 +61,7 @@ class ReplicationStep:
         self._is_split = target.status.is_hidden or target.marker.revision is None  # it has several transactions
         self._queued: list[Change | EntryDiff] = []  # not in a transaction yet, because contents are fetched in groups
         self._queued_bytes = 0
+        self._renewer = Renewer(target.client._transport)
         self._start_transaction()
 
     def _start_transaction(self) -> None:
@@ -164,6 +166,7 @@ class ReplicationStep:
             json_bytes = sum(len(one.model_dump_json().encode()) for one in failures)
             await self._commit_if_transaction_full(0, json_bytes)
         await self._target.commit(marker, self._txn, is_hidden=False, dates=self._dates, failures=failures)
+        self._renewer.stop()
 
     async def _commit_partial_transaction(self) -> None:
         target = self._target
@@ -181,7 +184,7 @@ class ReplicationStep:
         self._queued_bytes = 0
         files = [one for one in waiting if isinstance(one, EntryDiff) and self._needs_write(one)]
         failed: dict[tuple[str, int], str] = {}  # the path and revision of an unreadable file → the reason
-        contents = iter(await upload_missing_chunks(self._reader, self.initial_tree, files, failed))
+        contents = iter(await upload_missing_chunks(self._reader, self.initial_tree, files, self._renewer, failed))
         for item in waiting:
             if isinstance(item, Change):
                 await self._add_rename_copy_or_removal(item)

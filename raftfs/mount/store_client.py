@@ -18,6 +18,7 @@ from raftfs.client.http.body import BufferBody
 from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest
+from raftfs.client.http.private_uploads import PrivateUploads
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
@@ -51,6 +52,7 @@ from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.headers import LOOKUP, NAMES_REVISION, PARENT_INODE
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
+from raftfs.net.upload_names import Owner
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.revisions import FileRevision, StoreRevision
 
@@ -108,6 +110,7 @@ class PreparedAppend(NamedTuple):
     request: Request
     size: int
     changes: MetadataChanges
+    upload: str | None
 
 
 @asynccontextmanager
@@ -259,26 +262,37 @@ class MountClient(AsyncClient):
         finally:
             timer.cancel()
 
-    async def upload_part(self, path: str, data: bytes | bytearray) -> str:
-        """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""
-        stager = ContentStager(self._transport)
-        name = await stager.send(path, BufferBody(data))
-        await stager.flush_last_batch()
-        return name
+    def new_upload_group(self) -> PrivateUploads:
+        return PrivateUploads(self._transport, Owner.make(limits.MOUNT_UPLOAD_IDLE_S))
+
+    async def upload_part(self, path: str, data: bytes | bytearray, group: PrivateUploads) -> str:
+        """Upload data for the file at ``path``, add the upload to ``group``, and return its name. The data must not
+        change meanwhile."""
+        async with ContentStager(self._transport, group.owner) as stager:
+            name = await stager.send(path, BufferBody(data))
+            await stager.flush_last_batch()
+        return group.add(name)
 
     async def prepare_append(
-        self, path: str, revision: FileRevision, data: bytes, changes: MetadataChanges, lease: HeldLease | None
+        self,
+        path: str,
+        revision: FileRevision,
+        data: bytes,
+        changes: MetadataChanges,
+        lease: HeldLease | None,
+        group: PrivateUploads,
     ) -> PreparedAppend:
         """Prepare a request for ``send_append``, conditional on the file's ``revision``. Large data is uploaded now."""
         if len(data) <= limits.INLINE_BYTES_MAX:
             new = AppendOperation(path=path, data=data, if_match=revision, create=False)
         else:
-            upload = await self.upload_part(path, data)
+            upload = await self.upload_part(path, data, group)
             new = AppendOperation(path=path, upload=upload, size=len(data), if_match=revision, create=False)
         set_metadata = MetadataOperation(path=path, metadata=changes)
         body = TransactionRequest(operations=[new, set_metadata])
         headers = {"Idempotency-Key": make_key()} | encoding.condition_headers(None, lease=lease)
-        return PreparedAppend(json_request("POST", "/v1/transactions", body, None, headers=headers), len(data), changes)
+        request = json_request("POST", "/v1/transactions", body, None, headers=headers)
+        return PreparedAppend(request, len(data), changes, new.upload)
 
     async def send_append(self, prepared: PreparedAppend) -> TransactionResult:
         """Send or resend a request from ``prepare_append``."""

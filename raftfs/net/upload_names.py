@@ -18,27 +18,37 @@ import re
 import secrets
 from typing import Final, NamedTuple, Self
 
+from raftfs import limits
+
 MULTIPART_ID: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
 """The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
 
-_OWNER: Final = re.compile(r"raftfs-tmp-[0-9a-f]{24}")
+_OWNER: Final = re.compile(r"raftfs-tmp-([1-9][0-9]{0,3})-[0-9a-f]{20}")
 _PART: Final = re.compile(rf"s3[bp]-({MULTIPART_ID.pattern})-([0-9]{{5}})-([0-9a-f]{{16}})")
 _OLDER_PART_DATA: Final = re.compile(rf"s3b-({MULTIPART_ID.pattern})-[0-9a-f]{{16}}")
 
 
-def make_owner() -> str:
-    """Return the prefix for a group of private uploads. It is a valid upload name, and renewing it renews them all."""
-    return f"raftfs-tmp-{secrets.token_hex(12)}"
+class Owner(NamedTuple):
+    """The owner of private uploads, whose names start with ``name``. That is a valid upload name too, and renewing it
+    renews them all. It includes ``idle_s``, the time for which they outlive the last renewal."""
+
+    name: str
+    idle_s: int
+
+    @classmethod
+    def make(cls, idle_s: int | None = None) -> Self:
+        if idle_s is None:
+            idle_s = limits.PRIVATE_UPLOAD_IDLE_S
+        return cls(f"raftfs-tmp-{idle_s}-{secrets.token_hex(10)}", idle_s)
+
+    def make_upload_name(self) -> str:
+        return self.name + secrets.token_urlsafe(15)
 
 
-def make_private_name(owner: str) -> str:
-    return owner + secrets.token_urlsafe(16)
-
-
-def private_owner(name: str) -> str | None:
-    """Return the prefix from ``make_owner`` with which an upload's name starts, if any."""
+def private_owner(name: str) -> Owner | None:
+    """Return the owner of the upload with this name, or None if it is not private."""
     match = _OWNER.match(name)
-    return None if match is None else match[0]
+    return None if match is None else Owner(match[0], int(match[1]))
 
 
 def multipart_name(multipart_id: str) -> str:
@@ -71,6 +81,10 @@ class PartNames(NamedTuple):
     @property
     def data(self) -> str:
         return f"s3b-{self.multipart_id}-{self.number:05}-{self.attempt}"
+
+    @property
+    def data_owner(self) -> Owner:
+        return Owner(self.data, limits.PRIVATE_UPLOAD_IDLE_S)
 
     @property
     def record(self) -> str:

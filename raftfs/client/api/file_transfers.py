@@ -19,17 +19,22 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
+from raftfs.client.http.private_uploads import discard_uploads
 from raftfs.client.http.upload_records import find_or_create_upload
 from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import metadata_for_mode
-from raftfs.errors import Forbidden, RaftfsError, Unauthorized
+from raftfs.errors import Forbidden, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
 from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
     from raftfs.models.transactions import OperationResult
+
+
+def _is_caused_by_full_disk(error: Exception) -> bool:
+    return isinstance(error, StorageFull) or isinstance(error.__cause__, StorageFull)
 
 
 class FileTransferMixin(StoreCalls):
@@ -55,13 +60,29 @@ class FileTransferMixin(StoreCalls):
 
                 entry = await upload_delta(self, name, body, tally.add_resumed_bytes, **options)
             if entry is None:
-                with await asyncio.to_thread(find_or_create_upload, body, name) as upload:
-                    upload.on_resume, body.upload = tally.add_resumed_bytes, upload
-                    entry = await self.write(name, body, **options)
+                entry = await self._write_resumably(name, body, tally, options)
         finally:
             body.close()
         tally.add(name, 0, 1)
         return entry
+
+    async def _write_resumably(self, name: str, body: Body, tally: Tally, options: Mapping[str, Any]) -> Entry:
+        """Write a local file. After a failure its upload stays for the next attempt, unless it has filled the disks, or
+        the file has changed."""
+        upload = await asyncio.to_thread(find_or_create_upload, body, name)
+        if upload is None:
+            return await self.write(name, body, **options)
+        assert isinstance(body, PathBody), "only local files have records"
+        upload.on_resume = tally.add_resumed_bytes
+        body.upload = upload
+        with upload:
+            try:
+                return await self.write(name, body, **options)
+            except Exception as error:
+                if _is_caused_by_full_disk(error) or body.stat_identity() != body.initial_identity:
+                    deletion = discard_uploads(self._transport, [upload.name])
+                    await asyncio.wait([deletion], timeout=limits.UPLOAD_DISCARD_WAIT_S)
+                raise
 
     async def _download_file(
         self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Literal, overload
 
@@ -24,6 +25,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import SeekableBody, Source, open_body
 from raftfs.client.http.download import check_byte_range, enforce_call_timeout, open_download, pin_file_version
 from raftfs.client.http.encoding import Ack
+from raftfs.client.http.private_uploads import PrivateUploads
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
 from raftfs.client.http.resume import ResumableUpload
@@ -181,10 +183,14 @@ class FileOperationsMixin(ListingMixin):
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
             method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large,
-            timeout_s=timeout, upload=(body.upload or ResumableUpload()) if resumable else None,
+            timeout_s=timeout, upload=body.upload if resumable else None,
         )  # fmt: skip
         with adding_hints_to_errors(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
-            return await self._fetch_json(request, Entry)
+            if not resumable or body.upload is not None:
+                return await self._fetch_json(request, Entry)
+            async with PrivateUploads(self._transport) as uploads:
+                upload = ResumableUpload.unstarted(uploads.add())
+                return await self._fetch_json(replace(request, upload=upload), Entry)
 
     async def _check_parent_directory(self, path: StorePath) -> None:
         """Raise NotFound or NotADirectory unless the parent of ``path`` is a directory.

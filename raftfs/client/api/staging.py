@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Final, Self
 
 from raftfs import limits
 from raftfs.client.api import transfer
 from raftfs.client.http.body import BytesBody, SeekableBody
+from raftfs.client.http.private_uploads import PrivateUploads
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
-from raftfs.errors import DeadlineExceeded, InvalidRequest, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.net.tokens import make_upload_name, part_name
+from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable, UnknownOutcome
+from raftfs.net.tokens import part_name
+from raftfs.net.upload_names import Owner
 
 _NO_CONTENT: Final = frozenset({204})
 _BATCHED_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
@@ -25,7 +25,7 @@ _BATCHED_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
 class _UploadBatch:
     """The paths and contents of small files that share one request. Each becomes an upload named after the batch."""
 
-    name: str = field(default_factory=make_upload_name)
+    name: str
     contents: list[tuple[str, bytes]] = field(default_factory=list)
 
     def can_add(self, data: bytes) -> bool:
@@ -35,31 +35,36 @@ class _UploadBatch:
 
 class ContentStager:
     """Uploads file contents ahead of the request that commits them. In ``async with``, call ``send`` for each file,
-    then ``finish``, then send that request. If the request is rejected, the uploads are deleted."""
+    then ``flush_last_batch``, then send that request. If the block fails, the uploads are discarded."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, owner: Owner | None = None) -> None:
         self._transport = transport
-        self._started_uploads: list[str] = []
-        self._batch = _UploadBatch()
+        self._uploads = PrivateUploads(transport, owner)
+        self._resumable_names: list[str] = []
+        self._batch: _UploadBatch | None = None
         self._supports_batches = True  # False for servers of an older release
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
-        if isinstance(error, (Unavailable, DeadlineExceeded)):
-            return  # no server is reachable; the uploads will expire
-        if isinstance(error, Exception) and getattr(error, "outcome", "not_applied") == "not_applied":
-            drop = partial(try_delete_upload, self._transport)
-            await transfer.for_each(self._started_uploads, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        if _is_rejection(error):
+            for name in self._resumable_names:
+                self._uploads.add(name)
+        await self._uploads.__aexit__(kind, error, trace)
 
     async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
-        """Upload ``body``, or batch it until ``finish``, and return its upload name. Pass ``name`` to resume one."""
-        if body.size > _BATCHED_BYTES_MAX:
+        """Upload ``body``, or batch it until ``flush_last_batch``, and return its upload name. With a ``name``, a large
+        body can be resumed by another process, so its upload is discarded only after a rejection."""
+        if body.size > _BATCHED_BYTES_MAX and name is not None:
+            self._resumable_names.append(name)
             return await self._send_unbatched(path, body, ResumableUpload(name))
+        if body.size > _BATCHED_BYTES_MAX:
+            return await self._send_unbatched(path, body, ResumableUpload.unstarted(self._uploads.add()))
         data, full = b"".join([chunk async for chunk in body.chunks()]), None
-        if not self._batch.can_add(data):
-            full, self._batch = self._batch, _UploadBatch()
+        if self._batch is None or not self._batch.can_add(data):
+            full = self._batch
+            self._batch = _UploadBatch(self._uploads.add())
         name = part_name(self._batch.name, len(self._batch.contents))
         self._batch.contents.append((path, data))
         if full is not None:
@@ -67,11 +72,10 @@ class ContentStager:
         return name
 
     async def flush_last_batch(self) -> None:
-        if self._batch.contents:
+        if self._batch is not None:
             await self._send_batch(self._batch)
 
     async def _send_unbatched(self, path: str, body: SeekableBody, upload: ResumableUpload) -> str:
-        self._started_uploads.append(upload.name)
         request = Request(
             "PUT", "/v1/uploads", _NO_CONTENT, {"path": path}, {}, body, mutation=True, is_transfer=True, upload=upload
         )
@@ -80,7 +84,6 @@ class ContentStager:
 
     async def _send_batch(self, batch: _UploadBatch) -> None:
         if self._supports_batches:
-            self._started_uploads.append(batch.name)
             sizes = ",".join(str(len(data)) for _, data in batch.contents)
             query = {"path": batch.contents[0][0], "upload": batch.name, "sizes": sizes}
             body = BytesBody(b"".join(data for _, data in batch.contents))
@@ -91,8 +94,7 @@ class ContentStager:
                 self._supports_batches = False
 
         async def send(number: int) -> None:
-            upload = ResumableUpload()
-            upload.name = part_name(batch.name, number)
+            upload = ResumableUpload.unstarted(self._uploads.add(part_name(batch.name, number)))
             await self._send_unbatched(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
 
         await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
@@ -106,7 +108,7 @@ class ContentStager:
             ) from error
 
 
-async def try_delete_upload(transport: Transport, name: str) -> None:
-    """Delete an upload, ignoring errors: it will expire anyway."""
-    with suppress(RaftfsError):
-        await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)
+def _is_rejection(error: BaseException | None) -> bool:
+    if not isinstance(error, Exception) or isinstance(error, Unavailable | DeadlineExceeded):
+        return False
+    return getattr(error, "outcome", "not_applied") == "not_applied"

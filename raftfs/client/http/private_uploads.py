@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator, Sequence
+import weakref
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from typing import Self
 
@@ -18,55 +19,81 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
 from raftfs.errors import NotFound, RaftfsError
-from raftfs.net.upload_names import make_owner, make_private_name
+from raftfs.net.upload_names import Owner
 
 _log = logging.getLogger(__name__)
 
 
-class PrivateUploads:
-    """A group of uploads that only this process can commit. They are renewed from the first ``add`` until ``release``
-    or ``discard``. An ``async with`` block releases them at its end, or discards them if it fails or is cancelled."""
+class Renewer:
+    """Renews all uploads of an owner from ``start`` until ``stop``, or until nothing refers to this object any more."""
 
-    def __init__(self, transport: Transport, owner: str | None = None) -> None:
+    def __init__(self, transport: Transport, owner: Owner | None = None) -> None:
         self._transport = transport
         self._owner = owner
+        self._task: asyncio.Task[None] | None = None
+
+    @property
+    def owner(self) -> Owner:
+        if self._owner is None:  # most writes need none
+            self._owner = Owner.make()
+        return self._owner
+
+    def start(self) -> None:
+        if self._task is None:
+            renewing = _renew_while_needed(self._transport, self.owner, weakref.ref(self))
+            self._task = self._transport.start_background_task(renewing)
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+
+
+class PrivateUploads:
+    """A group of uploads that only this process can commit. Each is renewed from ``add`` until it is released or
+    discarded. An ``async with`` block releases them at its end, or discards them if it fails or is cancelled."""
+
+    def __init__(self, transport: Transport, owner: Owner | None = None) -> None:
+        self._transport = transport
+        self._renewer = Renewer(transport, owner)
         self._names: list[str] = []
-        self._renewals: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         if error is None:
-            self.release()
+            self._keep_only(())
             return
         deletion = self.discard()
         if deletion is not None and isinstance(error, Exception):  # a cancellation must not be delayed
             await asyncio.wait([deletion], timeout=limits.UPLOAD_DISCARD_WAIT_S)
 
+    @property
+    def owner(self) -> Owner:
+        return self._renewer.owner
+
     def add(self, name: str | None = None) -> str:
         """Add an upload before its first request is sent, and return its name, which by default is a new one."""
-        if self._owner is None:
-            self._owner = make_owner()
         if name is None:
-            name = make_private_name(self._owner)
+            name = self.owner.make_upload_name()
         self._names.append(name)
-        if self._renewals is None:
-            self._renewals = asyncio.create_task(_renew_forever(self._transport, self._owner))
+        self._renewer.start()
         return name
 
-    def release(self) -> None:
-        """Forget the uploads, because they were committed."""
-        self._names = []
-        if self._renewals is not None:
-            self._renewals.cancel()
-            self._renewals = None
+    def release(self, committed: Container[str | None]) -> None:
+        self._keep_only([name for name in self._names if name not in committed])
 
-    def discard(self) -> asyncio.Task[None] | None:
-        """Delete the uploads in the background. Return the task that does so, unless there are none."""
-        names = self._names
-        self.release()
-        return discard_uploads(self._transport, names) if names else None
+    def discard(self, needed: Container[str] = ()) -> asyncio.Task[None] | None:
+        """Delete all but the ``needed`` uploads in the background. Return the task that does so, if there are any."""
+        unneeded = [name for name in self._names if name not in needed]
+        self._keep_only([name for name in self._names if name in needed])
+        return discard_uploads(self._transport, unneeded) if unneeded else None
+
+    def _keep_only(self, names: Sequence[str]) -> None:
+        self._names = list(names)
+        if not names:
+            self._renewer.stop()
 
 
 def discard_uploads(transport: Transport, names: Sequence[str]) -> asyncio.Task[None]:
@@ -93,11 +120,13 @@ async def delete_upload(transport: Transport, name: str) -> None:
         await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)
 
 
-async def _renew_forever(transport: Transport, owner: str) -> None:
+async def _renew_while_needed(transport: Transport, owner: Owner, renewer: weakref.ref[Renewer]) -> None:
     """The response does not matter: the leader counts the request as a renewal even if it finds no such upload."""
-    request = Request("HEAD", f"/v1/uploads/{owner}", query={"peek": "true"})
-    with suppress(RuntimeError):  # the client is closed
+    request = Request("HEAD", f"/v1/uploads/{owner.name}", query={"peek": "true"})
+    with suppress(RuntimeError):  # the client was closed before this task started
         while True:
-            await asyncio.sleep(limits.PRIVATE_UPLOAD_RENEWAL_S)
+            await asyncio.sleep(owner.idle_s / limits.PRIVATE_UPLOAD_RENEWALS)
+            if renewer() is None:
+                return
             with suppress(RaftfsError):
                 await transport.send(request, read_response)

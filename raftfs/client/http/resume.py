@@ -21,6 +21,13 @@ class ResumableUpload(NamedUpload):
         self.on_resume: Callable[[int], None] | None = None
         self.record, self._lock_fd = record, lock_fd
 
+    @classmethod
+    def unstarted(cls, name: str) -> Self:
+        """Return an upload whose first attempt does not query the offset."""
+        upload = cls(name)
+        upload.is_started = False
+        return upload
+
     def set_offset(self, durable_bytes: int) -> None:
         self.offset = durable_bytes
         if self.on_resume is not None and durable_bytes:

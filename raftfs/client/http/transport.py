@@ -496,6 +496,7 @@ class Transport:
         }
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._liveness = LivenessProber(self._probe_liveness)
+        self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
@@ -509,23 +510,31 @@ class Transport:
             headers={"User-Agent": "raftfs-python"},
         )
 
-    def start_cleanup(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        """Run the cleanup after a failed or cancelled call in its own task. ``aclose`` gives it a moment to finish."""
+    def start_background_task(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run ``work`` independently of the current call, until ``aclose`` cancels it."""
         task = asyncio.create_task(work, context=contextvars.Context())
+        self._background_tasks.add(task)
+        task.add_done_callback(self._background_tasks.discard)
+        return task
+
+    def start_cleanup(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Like ``start_background_task``, but ``aclose`` gives the work a moment to finish."""
+        task = self.start_background_task(work)
         self._cleanups.add(task)
         task.add_done_callback(self._cleanups.discard)
         return task
 
-    async def _finish_cleanups(self) -> None:
-        _, late = await asyncio.wait(self._cleanups, timeout=limits.UPLOAD_DISCARD_WAIT_S)
-        for task in late:
+    async def _end_background_tasks(self) -> None:
+        if self._cleanups:
+            await asyncio.wait(self._cleanups, timeout=limits.UPLOAD_DISCARD_WAIT_S)
+        for task in self._background_tasks:
             task.cancel()
-        await asyncio.gather(*late, return_exceptions=True)
+        await asyncio.gather(*self._background_tasks, return_exceptions=True)
 
     async def aclose(self) -> None:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
-        if self._cleanups and self._owns_sessions():
-            await self._finish_cleanups()
+        if self._background_tasks and self._owns_sessions():
+            await self._end_background_tasks()
         self._closed = True
         await self.failover.close()
         if not self._owns_sessions():

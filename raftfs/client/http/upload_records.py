@@ -25,20 +25,21 @@ _UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{32}")
 _MTIME_RESOLUTION_S: Final = 0.02  # two modifications within this time may leave the same timestamps
 
 
-def find_or_create_upload(body: Body, path: str) -> ResumableUpload:
-    """Return an earlier process's unfinished upload of this local file to ``path``, or a new one. Blocks briefly."""
+def find_or_create_upload(body: Body, path: str) -> ResumableUpload | None:
+    """Return an earlier process's unfinished upload of this local file to ``path``, or a new one. Return None if the
+    upload cannot be recorded. Blocks briefly."""
     if not isinstance(body, PathBody) or body.size is None or body.size <= limits.BUFFERED_BODY_BYTES_MAX:
-        return ResumableUpload()
+        return None
     identity = body.initial_identity
     if time.time_ns() - max(identity[-2:]) < _MTIME_RESOLUTION_S * 1e9:
         time.sleep(_MTIME_RESOLUTION_S)
     if body.stat_identity() != identity:
-        return ResumableUpload()
+        return None
     key = hashlib.sha256(repr((path, identity)).encode()).hexdigest()
     try:
         return _lock_and_load_upload(_prepare_record_directory() / key)
     except (OSError, RuntimeError):  # no home directory, a full disk, or the record is locked by another process
-        return ResumableUpload()
+        return None
 
 
 def _prepare_record_directory() -> Path:

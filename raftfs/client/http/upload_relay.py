@@ -121,8 +121,8 @@ async def relay_upload(
         return await _relay_stream(transport, request, pieces, size)
     with closing(RelayedBody(pieces, size)) as body:
         while body.size < size:
-            upload = ResumableUpload()  # without a name, so that the first attempt queries no offset
-            upload.name, upload.offset = name, body.size
+            upload = ResumableUpload.unstarted(name)
+            upload.offset = body.size
             await body.start_next_part()
             await transport.send(replace(request, body=body, upload=upload), read_response)
         await body.finish()

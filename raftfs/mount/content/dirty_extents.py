@@ -174,6 +174,11 @@ class DirtyExtents:
             self.buffered_bytes -= len(extent.data)
             self._extents[self._extents.index(extent)] = RemoteExtent(extent.start, extent.stop, upload)
 
+    def upload_names(self) -> set[str]:
+        """Return the names of the uploads that hold the data of remote extents."""
+        parts = (extent.part for extent in self._extents if isinstance(extent, RemoteExtent))
+        return {part.upload for part in parts if isinstance(part, Held)}
+
     def spill_to_file(self, file: SpillFile) -> None:
         """Move buffered data to a temporary file. After an OSError, the data is still in memory."""
         for extent in self._extents:

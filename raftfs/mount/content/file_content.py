@@ -116,6 +116,7 @@ class FileContent:
         self._lock = asyncio.Lock()
         self._is_saving = False
         self._uploads: dict[BufferedExtent, asyncio.Task[None]] = {}
+        self._staged = store.new_upload_group()  # the finished uploads that no save has consumed
         # An append with an unknown outcome, which the next save resends. ``_dirty.appended`` starts with its data.
         self._pending_append: PreparedAppend | None = None
         # If a new version was sent with an unknown outcome: the revision of the version that it was to replace. No
@@ -388,7 +389,15 @@ class FileContent:
                 await self._attempt_save(path)
         finally:
             self._is_saving = False
+            self._discard_unneeded_uploads()
             self.refresh()
+
+    def _discard_unneeded_uploads(self) -> None:
+        """Delete the uploads that the next save will not refer to: it sends their data again, or that was replaced."""
+        needed = self._dirty.upload_names()
+        if self._pending_append is not None and self._pending_append.upload is not None:
+            needed.add(self._pending_append.upload)
+        self._staged.discard(needed)
 
     async def _attempt_save(self, path: str) -> None:
         """Make one attempt to save the in-place changes, or if there are none, the appended data. If the store has a
@@ -422,6 +431,7 @@ class FileContent:
                 raise
         else:
             if is_in_place:
+                self._staged.release(self._dirty.upload_names())
                 self._dirty = DirtyExtents(self._dirty.appended)
             self._adopt_saved_version(EntryAtRevision.after_write(entry), changes)
 
@@ -473,6 +483,7 @@ class FileContent:
         async with self._lock:
             copy = await self.to_local_copy(fetch_bytes_max=fetch_bytes_max) if self.is_dirty else None
             self._dirty, self._pending_append = DirtyExtents(), None
+            self._staged.discard()
             self._uncertain_save_base = None
             self._unsaved_since_s = math.inf
             self._node.pending_metadata.clear()
@@ -504,7 +515,12 @@ class FileContent:
         prepared, version = self._pending_append, self._version.entry
         if prepared is None:
             prepared = self._pending_append = await self._store.prepare_append(
-                path, version.revision, bytes(self._dirty.appended), changes, self._locks.lease_for_paths(path)
+                path,
+                version.revision,
+                bytes(self._dirty.appended),
+                changes,
+                self._locks.lease_for_paths(path),
+                self._staged,
             )
         try:
             result = await self._store.send_append(prepared)
@@ -513,6 +529,7 @@ class FileContent:
                 self._pending_append = None
             raise
         self._pending_append = None
+        self._staged.release([prepared.upload])
         del self._dirty.appended[: prepared.size]
         return self._entry_after_appends(path, result, prepared.changes)
 
@@ -546,7 +563,7 @@ class FileContent:
             elif isinstance(extent, BufferedExtent) and extent is last and size <= limits.INLINE_BYTES_MAX:
                 appends.append(AppendOperation(path=path, data=bytes(extent.data), create=False))
             elif isinstance(extent, BufferedExtent) and extent is last:
-                upload = await self._store.upload_part(path, extent.data)
+                upload = await self._store.upload_part(path, extent.data, self._staged)
                 appends.append(AppendOperation(path=path, upload=upload, size=size, create=False))
             else:
                 return None
@@ -607,7 +624,8 @@ class FileContent:
         chunks = -(-size // limits.CHUNK_BYTES // _ZERO_PARTS_MAX)
         part = limits.CHUNK_BYTES * chunks
         whole, rest = divmod(size, part)
-        return [Held(await self._store.upload_part(path, bytes(part)))] * whole + await self._hole_parts(path, rest)
+        zeros = Held(await self._store.upload_part(path, bytes(part), self._staged))
+        return [zeros] * whole + await self._hole_parts(path, rest)
 
     async def _upload_full_extent_early(self) -> None:
         """Start uploading a full extent in the background. If too many uploads are in flight, wait for one."""
@@ -625,7 +643,7 @@ class FileContent:
     async def _upload_extent(self, path: str, extent: BufferedExtent) -> None:
         """Upload an extent ahead of the save. After an error it stays in memory, and is sent with the next save."""
         try:
-            upload = await self._store.upload_part(path, extent.data)
+            upload = await self._store.upload_part(path, extent.data, self._staged)
         except RaftfsError as error:
             log.warning("%s: a part of the file will be uploaded again: %s", path, error)
         else:
@@ -637,6 +655,7 @@ class FileContent:
         """Stop all transfers. Unsaved data is lost."""
         for upload in list(self._uploads.values()):
             upload.cancel()
+        self._staged.discard()
         self._reader.close()
         if self._spill_file is not None:
             self._spill_file.close()

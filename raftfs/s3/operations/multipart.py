@@ -217,7 +217,7 @@ async def upload_part(call: S3Call) -> Response:
 async def _new_part(call: S3Call, upload: str, number: int) -> AsyncIterator[PartNames]:
     """Yield the names for a part, whose data the block stores. The data is discarded if the block fails."""
     names = PartNames.make(upload, number)
-    async with call.store.private_uploads(names.data) as uploads:
+    async with call.store.private_uploads(names.data_owner) as uploads:
         uploads.add(names.data)
         yield names
 

@@ -8,8 +8,9 @@ are large because the disks are idle between them.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
-from typing import ClassVar
+from typing import ClassVar, Final
 from urllib.parse import parse_qsl, quote, urlencode
 
 import aiohttp
@@ -19,6 +20,7 @@ from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import Request, Response
 from raftfs.net.spool import Spool
+from raftfs.net.upload_names import Owner
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.server.frontend.error_details import error_detail
@@ -26,6 +28,7 @@ from raftfs.server.frontend.upstream import Upstream, forward_headers
 from raftfs.workers import Budget, Gauge
 
 _PARTS = Budget(Gauge.FORWARDED_PART_BYTES, limits.PARTS_BYTES_MAX)
+_IDLE_MARGIN_S: Final = 5
 
 
 class ResumablePut(NamedUpload):
@@ -36,7 +39,12 @@ class ResumablePut(NamedUpload):
     """The total size of the current parts of this process's fast PUTs. Parts shrink as it nears PARTS_BYTES_MAX."""
 
     def __init__(self, upstream: Upstream, request: Request, *, requires_auth: bool) -> None:
-        super().__init__(_staged_upload_name(request))
+        name = _staged_upload_name(request)
+        # An open request renews a private upload, and this write fails if it cannot open one within its timeout.
+        owner = Owner.make(_IDLE_MARGIN_S + math.ceil(2 * request.timeout_s))
+        super().__init__(name or owner.make_upload_name())
+        self.is_private = name is None
+        """True if the client does not know the upload, and so cannot resume it."""
         self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
         self._spool = Spool(is_long=True)  # the client's bytes from ``offset`` on
         for piece in request.body.take_buffered_pieces():
@@ -165,7 +173,7 @@ class ResumablePut(NamedUpload):
         return rejected
 
     async def abort_upload(self, leader: str | None) -> None:
-        """Delete the upload after the client has disconnected. If the deletion fails, the upload expires."""
+        """Delete the upload. If that fails, the leader aborts a private upload soon, and any other expires."""
         if leader is None or not self._request.body.delivered_bytes:
             return
         try:

@@ -93,13 +93,16 @@ class ForwardedWrite:
         return f"<ForwardedWrite {self._request.method} {self._request.target}, asked {sorted(self._tried)}>"
 
     async def run(self) -> Response:
+        response = None
         try:
-            return await self._retry_loop()
+            response = await self._retry_loop()
+            return response
         finally:
             if self._resumable is not None:
-                if self._request.body.read_error is not None:
-                    await self._resumable.abort_upload(self._last_leader)
                 self._resumable.close()
+                has_failed = response is None or response.status >= 400
+                if self._request.body.read_error is not None or (has_failed and self._resumable.is_private):
+                    await self._resumable.abort_upload(self._directory.known_leader() or self._last_leader)
 
     async def _retry_loop(self) -> Response:
         request, delay_s = self._request, limits.RETRY_PAUSE_S_MIN

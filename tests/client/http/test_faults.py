@@ -307,7 +307,7 @@ async def test_early_rejection_of_a_large_body_is_reported(scripted: ScriptedSer
     scripted.play(reject_early)
     with pytest.raises(errors.PreconditionFailed):
         await quick.write("/f", BIG * 4, if_match=3)
-    assert len(scripted.seen) == 1
+    assert [seen.method for seen in scripted.seen] == ["PUT", "DELETE"]
 
 
 async def test_upload_fails_if_the_local_file_is_modified(

@@ -177,8 +177,7 @@ async def test_upload_from_another_process_is_resumed_only_if_the_file_is_unchan
     grow(local)
     with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
         assert [block async for block in body.iter_data_from_offset(2_000_000)] == []
-    with find_or_create_upload(body, "/f") as upload:
-        assert upload.record is None, "the next process would take what is there now for what was begun"
+    assert find_or_create_upload(body, "/f") is None, "the next process would resume it with other contents"
     body.close()
 
 

@@ -12,6 +12,7 @@ import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import PART_BYTES_MAX
+from raftfs.net.upload_names import private_owner
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
@@ -48,7 +49,7 @@ async def test_new_leader_receives_only_the_bytes_that_are_not_durable(
         sent = [*old.requests, *new.requests]
     assert got == [data[:PART_BYTES_MAX], DATA[:20_000_000], DATA[8_388_608:]]
     name = sent[0].target.removeprefix("/v1/files/a?parents&upload=").partition("&")[0]
-    assert len(name) == 32
+    assert private_owner(name) is not None
     for exchange, offset in zip(sent, (0, PART_BYTES_MAX, PART_BYTES_MAX + 8_388_608), strict=True):
         assert exchange.target == f"/v1/files/a?parents&upload={name}&offset={offset}&size={len(data)}"
         for header in ("idempotency-key", "if-none-match"):

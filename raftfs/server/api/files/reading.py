@@ -19,6 +19,7 @@ from raftfs.net import key_listing
 from raftfs.net.file_parts import LocalPart
 from raftfs.net.headers import BUCKET_STAMP
 from raftfs.net.key_listing import KeyListingEntry, KeyListingPage
+from raftfs.net.upload_names import private_owner
 from raftfs.paths import ROOT, normalize
 from raftfs.revisions import StoreRevision
 from raftfs.server import state
@@ -218,7 +219,8 @@ class ReadRoutes(RouteGroup):
             needed=needed,
         )
         next_after = found[-1].name if len(found) == limit else None
-        return json_response({"uploads": list(map(_upload_json, found)), "next": next_after})
+        now_ms = self.service.context.consensus.clocks.time_ms()
+        return json_response({"uploads": [_upload_json(one, now_ms) for one in found], "next": next_after})
 
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
@@ -385,10 +387,13 @@ def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, re
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
 
-def _upload_json(one: UploadState) -> dict[str, Any]:
+def _upload_json(one: UploadState, now_ms: int) -> dict[str, Any]:
     size, metadata = (None, {}) if one.plan is None else (one.plan.size, one.plan.metadata)
+    expires_ms = one.expires_at_ms
+    if (owner := private_owner(one.name or "")) is not None:
+        expires_ms = min(expires_ms, now_ms + 1000 * owner.idle_s)
     return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
-            "expires_ms": one.expires_at_ms}  # fmt: skip
+            "expires_ms": expires_ms}  # fmt: skip
 
 
 def json_read_response(value: object, info: ReadInfo) -> Response:

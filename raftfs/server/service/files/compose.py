@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TypeAlias
 
 import msgspec
@@ -80,34 +80,34 @@ class FileComposer:
         return result
 
     async def stage_copy(self, name: str, path: str, source: Slice, write: WriteOptions) -> UploadProgress:
-        """Copy a slice into the named upload, which then holds its chunks. An upload that already has the slice's
-        length is left alone, since it may be in use. Raises the errors of ``compose``."""
-        uploads = self._uploads
+        """Copy a slice into the named upload, which then holds its chunks. Raises the errors of ``compose``."""
         require_role("put", path)
-        async with uploads.take_exclusive_access(name), uploads.acquire_upload_slot(write):
-            await self._proposer.read_barrier_as_leader(write)
-            await uploads.verifier.verify([name], write)
-            with self._reader.transaction():
-                copied = self._resolve_part(source, [], write)
-                earlier = self._reader.find_upload(name)
-            if earlier is not None and earlier.offset == copied.stop - copied.start:
-                return uploads.peek_progress(name)
-            if earlier is not None:
-                await self._proposer.propose(UploadAbort(earlier.id), timeout_s=write.timeout_s)
-            await self._copy_to_new_upload(name, path, copied, write)
-            return uploads.peek_progress(name)
+        async with self._uploads.take_exclusive_access(name), self._uploads.acquire_upload_slot(write):
+            for _ in range(limits.COMPOSE_TRIES_MAX - 1):
+                with suppress(Conflict, Pruned):  # the source was compacted or deleted in the meantime
+                    return await self._attempt_staged_copy(name, path, source, write)
+            return await self._attempt_staged_copy(name, path, source, write)
 
-    async def _copy_to_new_upload(self, name: str, path: str, copied: SourceRange, write: WriteOptions) -> None:
+    async def _attempt_staged_copy(self, name: str, path: str, source: Slice, write: WriteOptions) -> UploadProgress:
+        uploads = self._uploads
+        await self._proposer.read_barrier_as_leader(write)
+        await uploads.verifier.verify([name], write)
+        with self._reader.transaction():
+            copied = self._resolve_part(source, [], write)
+            earlier = self._reader.find_upload(name)
+        length = copied.stop - copied.start
+        if earlier is not None:
+            if earlier.offset == length:  # this request may be a late duplicate, so the upload may be in use
+                return uploads.peek_progress(name)
+            await self._proposer.propose(UploadAbort(earlier.id), timeout_s=write.timeout_s)
         await self._compact_patched_sources([copied], self._proposer.timeout_s(write.timeout_s))
         async with self._sender.memory.hold(3 * limits.CHUNK_BYTES):
-            upload = await self._uploads.start(path, write, name)
-            try:
-                await self._copier.copy_to_upload(upload, [copied], write, limits.COMPOSE_WRITTEN_BYTES_MAX)
-                if self._uploads.peek_progress(name).offset != copied.stop - copied.start:
-                    raise Conflict("the source was deleted while it was being copied", outcome="not_applied")
-            except BaseException:
-                self._uploads.abort(upload)
-                raise
+            upload = await uploads.start(path, write, name)
+            await self._copier.copy_to_upload(upload, [copied], write, limits.COMPOSE_WRITTEN_BYTES_MAX)
+        progress = uploads.peek_progress(name)
+        if progress.offset != length:
+            raise Conflict(f"{source.path} changed while it was being copied", outcome="not_applied")
+        return progress
 
     async def _try_patch_without_barrier(
         self, command: CommitFile, parts: Sequence[ComposePart], request_hash: bytes, write: WriteOptions

@@ -20,6 +20,7 @@ from raftfs import errors, limits, paths
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.stall_timeout import stall_timeout
 from raftfs.net.tokens import part_name
+from raftfs.net.upload_names import PartNames
 from raftfs.server.service.authorization import (
     has_role,
     require_role,
@@ -27,6 +28,7 @@ from raftfs.server.service.authorization import (
     require_upload_lease_access,
 )
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.abandoned_uploads import AbandonedUploadReaper
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.chunk_writer import (
@@ -87,6 +89,7 @@ class UploadService:
         verifier: ResumedUploadVerifier,
     ) -> None:
         self.verifier = verifier
+        self.reaper = AbandonedUploadReaper(context, proposer)
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
         self._single_chunks = single_chunks
         self._background, self._reader = context.background, context.reader
@@ -109,7 +112,9 @@ class UploadService:
             command = UploadBegin(path, self._expiry_ms, name)
             existing = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
             assert existing is not None, "the state machine answers this command with an upload"
-            if name is not None and not existing.offset:
+            if name is None:
+                self.reaper.adopt(existing.id)
+            elif not existing.offset:
                 self.verifier.mark_intact(existing.id)
         return existing.id
 
@@ -129,13 +134,16 @@ class UploadService:
         return result
 
     def abort(self, upload: int | asyncio.Task[int]) -> None:
-        """Abort an upload in the background, even one that is still starting. If that fails, the upload expires."""
+        """Abort an upload in the background, even one that is still starting. If that fails, an upload that no user can
+        resume is left to the ``reaper``, and any other expires."""
 
         async def work() -> None:
             try:
-                await self._proposer.propose(UploadAbort(upload if isinstance(upload, int) else await upload))
+                upload_id = upload if isinstance(upload, int) else await upload
+                self.reaper.disown(upload_id)
+                await self._proposer.propose(UploadAbort(upload_id))
             except errors.RaftfsError as error:
-                _log.debug("could not abort an upload, which will expire instead: %s", error)
+                _log.debug("could not abort an upload: %s", error)
 
         self._background.spawn(work(), "abort of an upload")
 
@@ -407,6 +415,10 @@ class UploadService:
         await self._reject_early_if_commit_fails(
             _command_from_plan(path, plan), plan.size, None, msgspec.structs.replace(write, key=None)
         )
+        part = PartNames.parse(name)
+        if part is not None and part.data in plan.metadata.get("part", ""):  # older gateways name the data differently
+            await self._proposer.read_barrier_as_leader(write)
+            self.reaper.require_part_data(part)
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
         assert result.upload is not None, "the state machine answers this command with an upload"
         require_upload_access(result.upload.path)  # an upload with this name may already have existed
@@ -471,12 +483,17 @@ class UploadService:
             return await self._progress_after_barrier(name, write)
 
     def peek_progress(self, name: str) -> UploadProgress:
-        """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
+        """Return a lower bound of an upload's progress, without interrupting a request that is writing to it. This
+        also renews the private uploads of its owner."""
         self._proposer.require_leader()
+        self.reaper.renew(name)
         return _progress_of_pending_upload(self._get_upload(name))
 
     async def abort_by_name(self, name: str, write: WriteOptions) -> None:
         """Abort the named upload, or the uploads staged together under this name. A committed file is not affected."""
+        if (upload := self._reader.find_upload(name)) is not None:
+            require_upload_access(upload.path)
+        self.reaper.note_deletion(name)
         async with self.take_exclusive_access(name):
             await self._proposer.read_barrier_as_leader(write)
             outcome = self._reader.find_idempotent_result(_commit_idempotency_key(name))
@@ -518,11 +535,12 @@ class UploadService:
             require_upload_access(upload.path)  # check before interrupting the running request
         self._requests[name] = current
         try:
-            if previous is not None:
-                if previous[0] is not None:
-                    previous[0].interrupt()
-                await previous[1].wait()
-            yield
+            with self.reaper.renewing(name):
+                if previous is not None:
+                    if previous[0] is not None:
+                        previous[0].interrupt()
+                    await previous[1].wait()
+                yield
         finally:
             current[1].set()
             if self._requests.get(name) is current:

@@ -8,7 +8,7 @@ references. An unreferenced chunk loses its row, and the chunk store may delete 
 from __future__ import annotations
 
 import sqlite3
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from raftfs import paths
 from raftfs.compatibility.formats import Since
@@ -57,6 +57,16 @@ def list_uploads(db: sqlite3.Connection, path: str, prefix: str, after: str, lim
         (after, prefix, prefix + "\x7f", path, len(above) + 1, f"{above}/", limit),
     )
     return [state for row in found.fetchall() if (state := _upload_from_row(row)) is not None]
+
+
+class UploadSummary(NamedTuple):
+    id: int
+    name: str | None
+    expires_at_ms: int
+
+
+def summarize_uploads(db: sqlite3.Connection) -> list[UploadSummary]:
+    return [UploadSummary(*row) for row in db.execute("SELECT id, name, expires_at_ms FROM upload")]
 
 
 def _upload_from_row(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:
