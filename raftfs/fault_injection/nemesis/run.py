@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.faults import Nemesis
+from raftfs.fault_injection.nemesis.leaks import wait_until_no_leaks
 from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
@@ -23,7 +24,13 @@ from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
 _FAULT_TAIL_S_MAX: Final = 600.0
 """How long the last fault may continue after the end of the run, because replacing a member is slow."""
 
+_CLEANUP_S_MAX: Final = 90.0
+"""Three times the time in which the leader aborts an abandoned upload of the workload, and the nodes delete its chunks."""
+
 _SUCCESSES_PER_S_MIN: Final = 2.0
+
+_QUICK_COLLECTION: Final = {"chunk_grace_s": 12.0, "collect_period_s": 2.0}
+"""Every run ends by waiting for a grace period."""
 
 _SMALL_RESERVE_BYTES: Final = 12 * 1024 * 1024
 """The reserve is smaller than the live data of a pack, so that reclaiming space cannot rely on it alone."""
@@ -97,7 +104,7 @@ def run(options: Options) -> Report:
 def _node_options(seed: int) -> dict[str, Any]:
     """With an even seed, the log is so short that a partitioned or frozen node has to install a state snapshot."""
     options = NODE_OPTIONS if seed % 2 else SMALL_LOG_OPTIONS
-    return {**options, "reserve_bytes": _SMALL_RESERVE_BYTES}
+    return {**options, **_QUICK_COLLECTION, "reserve_bytes": _SMALL_RESERVE_BYTES}
 
 
 async def _run_trial(options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> Report:
@@ -124,6 +131,10 @@ class _NemesisTrial(FaultTrial):
 
     async def heal_faults(self) -> None:
         await asyncio.to_thread(self._network.heal)
+
+    async def find_leaks(self) -> list[str]:
+        data_dirs = {node: self.servers.data_dir(node) for node in self.servers.nodes}
+        return await wait_until_no_leaks(data_dirs, _CLEANUP_S_MAX)
 
     def add_results_to_report(self) -> None:
         super().add_results_to_report()

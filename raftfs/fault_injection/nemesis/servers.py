@@ -125,6 +125,9 @@ class ServerProcesses:
         """Return a random member or frontend, or occasionally the spare node even if it is a non-member."""
         return self.spare if self.spare and rng.random() < _SPARE_CHANCE else rng.choice(self.names)
 
+    def data_dir(self, node: str) -> Path:
+        return self._roots[node] / "data"
+
     def log_path(self, name: str) -> Path:
         return self.directory / f"{name}.log"
 
@@ -152,7 +155,7 @@ class ServerProcesses:
     def _gateway_arguments(self, name: str) -> list[str]:
         listen = self.urls[name].removeprefix("http://")
         endpoints = ",".join(self.urls[node] for node in self.initial_nodes)
-        data_dir = self._roots[self.gateways[name]] / "data"
+        data_dir = self.data_dir(self.gateways[name])
         options = [f"--listen={listen}", f"--endpoint={endpoints}", f"--node-data-dir={data_dir}"]
         options.append("--local-read-concurrency=1")
         return ["s3", "run", "--insecure", f"--workers={_WORKERS}", *options]
@@ -239,7 +242,7 @@ class ServerProcesses:
 
     def pack_file_usage_bytes(self, name: str) -> int:
         total = 0
-        for pack in (self._roots[name] / "data" / "state.db-packs").glob("*"):
+        for pack in (self.data_dir(name) / "state.db-packs").glob("*"):
             with suppress(FileNotFoundError):
                 total += pack.stat().st_blocks * 512
         return total
@@ -316,7 +319,7 @@ class ServerProcesses:
         else:
             known = self.initial_nodes if name in self.initial_nodes else [*self.initial_nodes, name]
             members = [{"id": node, "peer": self.peers[node], "url": self.urls[node]} for node in known]
-            data_dir = str(self._roots[name] / "data")
+            data_dir = str(self.data_dir(name))
             values = {"id": name, "cluster_id": "nemesis", "data_dir": data_dir, **self._options, "members": members}
         self._config_file(name).write_text(tomli_w.dumps(values), encoding="utf-8")
         (FrontendConfig if name in FRONTENDS else NodeConfig).load(self._config_file(name))

@@ -77,6 +77,8 @@ class FaultTrial(ABC):
                 await self._run_workload_under_faults(gateways)
                 if not self.is_aborted:
                     complaints += await self._find_recovery_problems(gateways)
+                if not self.is_aborted and not complaints:
+                    complaints += await self.find_leaks()
         finally:
             self.add_results_to_report()
             await self.observer.close()
@@ -104,6 +106,10 @@ class FaultTrial(ABC):
     @abstractmethod
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         """Return a message for each way in which the run exercised too little to support a verdict."""
+
+    async def find_leaks(self) -> list[str]:
+        """Return a message for everything but files and their history that the recovered cluster keeps storing."""
+        return []
 
     async def _run_workload_under_faults(self, gateways: S3Gateways) -> None:
         monitors = [

@@ -48,6 +48,12 @@ def test_nemesis_catches_a_broken_node(name: str, tmp_path: Path) -> None:
     pytest.fail("five runs did not catch it")
 
 
+@pytest.mark.parametrize(("name", "leak"), [("leaked_uploads", "unfinished uploads"), ("leaked_chunks", "no file or")])
+def test_nemesis_catches_a_leak(name: str, leak: str, tmp_path: Path) -> None:
+    report = _run(tmp_path, ("kill", "break-connections"), 20, BROKEN / f"{name}.py", 1)
+    assert any(leak in one for one in report.complaints), report.complaints
+
+
 def test_nemesis_catches_a_gateway_that_skips_the_read_barrier(tmp_path: Path) -> None:
     script = BROKEN / "skipped_barrier.py"
     report = run(Options(seed=1, duration_s=20, kinds=("freeze-worker",), folder=tmp_path, gateway_script=script))

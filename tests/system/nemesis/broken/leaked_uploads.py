@@ -1,0 +1,17 @@
+"""A node that leaves the uploads of failed writes to expire."""
+
+from __future__ import annotations
+
+from raftfs.fault_injection.overrides import override
+from raftfs.server.service.files.abandoned_uploads import AbandonedUploadReaper
+from raftfs.server.service.files.uploads import UploadService
+from raftfs_cli.main import main
+
+
+async def _do_nothing(*arguments: object) -> None:
+    pass
+
+
+override(AbandonedUploadReaper, run_round=_do_nothing)
+override(UploadService, abort=lambda *arguments: None, abort_by_name=_do_nothing)
+main()
