@@ -35,7 +35,7 @@ SECTIONS = {
         "RESPONSE_IDLE_S_MAX": "Time that a download may accept nothing",
         "UPLOAD_EXPIRY_S_DEFAULT": "Lifetime of an unfinished upload that can be resumed (default)",
         "PRIVATE_UPLOAD_IDLE_S": "Time that other uploads outlive a client or gateway that died or is cut off",
-        "MOUNT_UPLOAD_IDLE_S": "Time that the uploaded parts of an unsaved file outlive a mount that died or is cut off",
+        "MOUNT_UPLOAD_IDLE_S": "Time that the uploaded parts of an unsaved file outlive a dead or cut-off mount",
         "ARCHIVE_ENTRIES_MAX": "Files in a ZIP download",
         "THUMBNAIL_PICTURE_BYTES_MAX": "Size of an image that gets a thumbnail",
     },

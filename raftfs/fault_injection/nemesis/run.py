@@ -25,7 +25,7 @@ _FAULT_TAIL_S_MAX: Final = 600.0
 """How long the last fault may continue after the end of the run, because replacing a member is slow."""
 
 _CLEANUP_S_MAX: Final = 90.0
-"""Three times the time in which the leader aborts an abandoned upload of the workload, and the nodes delete its chunks."""
+"""Three times as long as it takes to abort an abandoned upload of the workload, and to delete its chunks."""
 
 _SUCCESSES_PER_S_MIN: Final = 2.0
 
