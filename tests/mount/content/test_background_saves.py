@@ -15,6 +15,8 @@ import pytest
 
 from raftfs import LocalCluster
 from tests.mount.conftest import MountProcess, SharedDirectory, skip_unless_mountable
+from tests.support.clusters import wait_until
+from tests.support.http_requests import send
 from tests.support.seeds import choose_seed
 
 pytestmark = pytest.mark.cluster
@@ -143,3 +145,14 @@ def test_large_file_can_stay_open_for_longer_than_uploads_last(tmp_path: Path) -
         finally:
             mounted.stop()
         assert fs.read("/recording") == data + b"x" * 50
+
+
+def test_parts_that_were_uploaded_and_then_truncated_are_discarded(place: SharedDirectory) -> None:
+    def count_uploads() -> int:
+        return len(send(place.fs.options.endpoints[0], "GET", f"/v1/uploads?path={place.path}").json["uploads"])
+
+    with (place.here / "file").open("wb", buffering=0) as file:
+        while not count_uploads():
+            file.write(os.urandom(4 * _MIB))
+        file.truncate(0)
+    wait_until("the deletion of the uploads", lambda: not count_uploads(), 60)
