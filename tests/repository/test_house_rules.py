@@ -179,6 +179,7 @@ EXEMPT_CONSTANTS = {
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
     "queries/changed_paths": {"PAGE_ENTRIES_DEFAULT"},
     "queries/key_history": {"PAGE_HISTORIES_MAX"},
+    "queries/kept_paths": {"RENAME_CHECK_ROWS_MAX"},
     "files/version_id_source": {"_BUCKETS_CACHED_MAX"},
     "queries/moved_versions": {"_LOOKUPS_MAX"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},

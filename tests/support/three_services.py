@@ -54,10 +54,11 @@ class FakeCluster:
 
     def __init__(
         self, folder: Path, count: int = 3, *, version: int = FORMAT_VERSION, store: type[ChunkStore] = ChunkStore,
-        verify_reads: bool = True, **settings: Any,
+        verify_reads: bool = True, consensus: type[FakeConsensus] = FakeConsensus, **settings: Any,
     ) -> None:  # fmt: skip
         self.folder = folder
         self._verify_reads = verify_reads
+        self._consensus = consensus
         self.names = [f"n{n}" for n in range(1, count + 1)]
         members = [
             MemberConfig(id=name, peer=f"127.0.0.1:{7410 + n}", url=f"http://127.0.0.1:{7400 + n}")
@@ -85,7 +86,7 @@ class FakeCluster:
         data_dir = self.folder / name
         return Service(
             config=NodeConfig(id=name, cluster_id="c", data_dir=data_dir, **self.settings),
-            consensus=FakeConsensus(self.log, name, self.clock),
+            consensus=self._consensus(self.log, name, self.clock),
             transport=FakeTransport(self.network, name),
             chunks=self.stores[name],
             open_reader=lambda: Reader(data_dir / "state.db"),

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
@@ -33,12 +34,20 @@ from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.revisions import StoreRevision
 from raftfs.server.service import public_shares, required_actions
 from raftfs.server.service.caller import Caller as Caller
-from raftfs.server.service.command_permissions import UPLOAD_PATH_LABEL, CommandAuthorizer, permissions_to_grant
+from raftfs.server.service.command_permissions import (
+    UPLOAD_PATH_LABEL,
+    CommandAuthorizer,
+    authorize_descendants,
+    permissions_to_manage,
+)
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.history_guard import require_history_stays
+from raftfs.server.service.quota_guard import require_quotas_stay
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Stat, Token, commands
 from raftfs.server.state.access import anonymous_writers
+from raftfs.server.state.access.tokens import may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
 
 T = TypeVar("T")
@@ -220,7 +229,15 @@ def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Sha
 
 
 def revocable_tokens(reader: Reader) -> list[Token]:
-    return [one for one in reader.tokens() if all(has_role(*needed) for needed in permissions_to_grant(one.grants))]
+    """Return the tokens, users and service accounts that the current caller may revoke."""
+    caller = _caller.get()
+    owner = None if caller is None else caller.record
+    return [
+        token
+        for token in reader.tokens()
+        if all(has_role(role, path) for role, path, _ in permissions_to_manage(token))
+        or may_revoke_as_owner(owner, token)
+    ]
 
 
 def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -> bool:
@@ -441,6 +458,19 @@ class AccessControl:
         self._refresh_grants(caller)
         CommandAuthorizer(caller, self._reader, self._consensus.clocks.time_ms).authorize(command)
         return caller.token
+
+    async def authorize_side_effects(self, command: Command) -> None:
+        """Raise Forbidden if the command would lift a quota, shorten a history or revoke further keys, and the current
+        caller may not. The result holds only within the command's turn; see ``command_order``."""
+        caller = _caller.get()
+        if isinstance(command, commands.TokenRevoke):
+            if command.descendants and caller is not None and not caller.has_role("admin", paths.ROOT):
+                await self._list_thread.call(partial(authorize_descendants, caller, command.name))
+            return
+        if caller is not None:
+            await require_quotas_stay(command, caller, self._reader, self._list_thread)
+        with self._reader.transaction():
+            require_history_stays(command, caller, self._reader, self._consensus.clocks.time_ms())
 
     def _refresh_grants(self, caller: Caller) -> None:
         """Give the caller its current grants, which may have changed during a long upload. The state machine rejects

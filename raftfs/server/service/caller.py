@@ -77,3 +77,10 @@ class Caller(msgspec.Struct):
         raise Forbidden(
             f"permission denied: this request requires {needed}, but {self.name} has {granted}", outcome="not_applied"
         )
+
+    def require_role_because(self, reason: str, role: Need, path: str, advice: str, path_label: str = "") -> None:
+        """Like ``require_role``, for a permission that the request needs only because of something stored."""
+        try:
+            self.require_role(role, path, path_label)
+        except Forbidden as error:
+            raise Forbidden(f"{error.detail}. The reason is that {reason}. {advice}", outcome="not_applied") from None

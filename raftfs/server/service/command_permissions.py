@@ -1,4 +1,7 @@
-"""The permissions that each command requires. An unlisted command requires an administrator."""
+"""The permissions that each command requires. An unlisted command requires an administrator.
+
+What a command does to the settings of directories is checked by ``quota_guard`` and ``history_guard``.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +19,8 @@ from raftfs.server.service import required_actions
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.required_actions import Need
 from raftfs.server.state import Reader, commands
-from raftfs.server.state.access.tokens import may_revoke_as_owner
-from raftfs.server.state.commands import Command, Grant
+from raftfs.server.state.access.tokens import list_descendant_personal_keys, may_revoke_as_owner
+from raftfs.server.state.commands import Command, Grant, Token
 from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
 
 _Permission = tuple[Need, str] | tuple[Need, str, str]
@@ -54,15 +57,12 @@ class CommandAuthorizer:
                 yield from self._required_permissions(command.file)
                 for source in command.file.sources:
                     yield "get", source.path
-            case commands.Remove(kind="file"):  # cannot remove a quota, so none needs to be looked up
-                yield "delete", command.path
             case commands.Remove():
                 needed = required_actions.to_remove(command, self._reader)
                 if command.kind == "directory":
                     yield from self._permissions_for_directory(needed, command.path)
                 else:
                     yield needed, command.path
-                yield from self._permissions_to_remove_quota(command.path)
             case commands.MakeDirectory():
                 yield from self._permissions_to_make_directory(command)
             case commands.SetMetadata():
@@ -129,7 +129,6 @@ class CommandAuthorizer:
             yield required_actions.to_move_from(command.source), command.source
             if self._may_delete_versions_in(target):  # a moved version is still part of its old path's history
                 yield "delete-versions", command.source
-            yield from self._permissions_to_remove_quota(command.source)
         elif isinstance(command, commands.Copy):
             target = command.target
             to_write = required_actions.to_write(command.lock, is_public=command.public)
@@ -138,7 +137,6 @@ class CommandAuthorizer:
             target = command.target or command.path
             yield required_actions.READ_PAST_TREE, command.path
         yield required_actions.to_place_tree(target, to_write, replace=command.replace), target
-        yield from self._permissions_to_remove_quota(target)
         yield from self._permissions_for_parents(target, command.parents)
 
     def _permissions_for_versions_and_settings(self, command: Command) -> Iterator[_Permission]:
@@ -240,8 +238,7 @@ class CommandAuthorizer:
                 if self._caller.has_role("writer", share.path):
                     yield "writer", share.path
                     return
-        for role, path in permissions_to_grant([] if found is None else found.grants):
-            yield role, path, "at every path that the token has access to"
+        yield from permissions_to_manage(found)
 
     def _targets_backup_snapshot(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
         """Return True if the command creates or deletes a backup's temporary snapshot, which any reader of the whole
@@ -259,13 +256,6 @@ class CommandAuthorizer:
             if expires_at_ms is None or expires_at_ms - self._time_ms() > longest_ms:
                 return False
         return lasts_ms is not None and lasts_ms <= longest_ms
-
-    def _permissions_to_remove_quota(self, path: str) -> Iterator[_Permission]:
-        """Yield the permission to remove or replace a directory with a quota, which requires an administrator of its
-        parent. Otherwise a client could evade the quota by deleting and recreating the directory."""
-        found = self._reader.quota(path) if self._reader.has_quotas() else None
-        if found is not None and (found.files_max, found.bytes_max) != (None, None):
-            yield "admin", paths.split(path)[0]
 
     def _permissions_to_upload(self, upload: int, needed: Need = "put") -> Iterator[_Permission]:
         """Yield the permission for the upload's destination, because an upload's id can be guessed."""
@@ -309,8 +299,29 @@ class CommandAuthorizer:
             yield "reader", paths.ROOT
 
 
+def permissions_to_manage(token: Token | None) -> Iterator[tuple[str, str, str]]:
+    """Yield the permissions to list, revoke or replace a row of the token table, for a caller that does not own it.
+
+    The administrator of a subtree manages only what it could have created: ordinary tokens within its paths. Every
+    other kind of row requires ``admin:/``, as on its own routes, however little it currently has access to."""
+    if token is not None and not token.is_ordinary:
+        yield "admin", paths.ROOT, "for the whole tree, because the name is not that of an ordinary token"
+        return
+    for role, path in permissions_to_grant([] if token is None else token.grants):
+        yield role, path, "at every path that the token has access to"
+
+
+def authorize_descendants(caller: Caller, ancestor: str, reader: Reader) -> None:
+    """Raise Forbidden if revoking a token's descendants would include a row that the caller does not manage. The state
+    machine spares users and service accounts, but not personal keys within the caller's paths."""
+    for key in reader.run_query(list_descendant_personal_keys, ancestor):
+        is_spared = not all(caller.has_role(*needed) for needed in permissions_to_grant(key.grants))
+        if not is_spared and not may_revoke_as_owner(caller.record, key):
+            caller.require_role("admin", paths.ROOT, "for the whole tree, because personal keys descend from the token")
+
+
 def permissions_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:
-    """Yield the permissions to create or revoke a token: the admin role for every path that the token covers."""
+    """Yield the permissions to create a token: the admin role for every path that the token covers."""
     for grant in grants:
         yield "admin", grant.prefix
     if not grants:

@@ -16,6 +16,7 @@ from raftfs.server.state.chunks.uploads import load_last_upload_chunks
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
+from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
 from raftfs.server.state.storage.authorship import load_authors
 
 Query = Callable[..., object]
@@ -71,6 +72,8 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (Reader.kept_usage, "/bucket"),
         (Reader.history_policy, "/bucket/hot"),
         (Reader.history_policies, "/bucket"),
+        (has_lasting_kept_rows, "/bucket", store.now_ms),
+        (may_have_versions, "/bucket/jobs/unused"),
         (Reader.lock_configuration, "/locked/hot"),
         (Reader.is_chunk_referenced, digest(1)),
         (are_public_versions_suspended, "/bucket/hot"),

@@ -193,6 +193,8 @@ class TokenRoutes(RouteGroup):
     @json_write_endpoint(
         "DELETE /v1/tokens/{name}",
         "Revoke an access token.",
+        text="Requires the `admin` role on every path on which the token has permissions. For a user, or for a key or "
+        "session of someone else, it requires `admin:/`.",
         responses={204: ResponseSpec("The token was revoked.")},
         raises=(NotFound,),
         query=(_REVOKE_SHARES, _REVOKE_DESCENDANTS),

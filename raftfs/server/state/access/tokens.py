@@ -19,7 +19,7 @@ from blake3 import blake3
 from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
-from raftfs.server.state.access.ancestors import decode_lineage, person_ancestor_id, without_importers
+from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
 from raftfs.server.state.access.policies import grants_of_policies
 from raftfs.server.state.access.shares import shares_of_token
@@ -85,6 +85,13 @@ def list_personal_tokens(
     """Return the valid sessions or personal keys of a person or of everyone, oldest first."""
     condition, values = owned_by("session" if is_session else "key", person)
     return _select(db, f"{condition} AND expires_at_ms > ? ORDER BY id", (*values, now_ms))
+
+
+def list_descendant_personal_keys(db: sqlite3.Connection, ancestor_id: str) -> list[Token]:
+    """Return the personal keys that have this ancestor. Only imported ones have any."""
+    if not _has_dependent_keys(db):
+        return []
+    return _select(db, "kind = 'key' AND instr(lineage, ?)", (ancestor_pattern(ancestor_id),))
 
 
 def owned_by(kind: str, person: Person | None) -> tuple[str, tuple[str, ...]]:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.server.state.commands import Quota
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.storage import namespace
+
+_QUERY_COST_ENTRIES: Final = 20  # a query takes as long as reading about this many names
 
 
 def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit: int) -> tuple[list[Quota], str | None]:
@@ -78,3 +80,35 @@ def _entries_after(db: sqlite3.Connection, directory: int, after: str) -> Iterat
         " FROM dirent d WHERE parent = ? AND name > ? ORDER BY name",
         (directory, after),
     )
+
+
+class UnsearchedNames(NamedTuple):
+    """The names after ``after`` in the directory with this inode and path."""
+
+    inode: int
+    path: str
+    after: str = ""
+
+
+def search_quota_paths(db: sqlite3.Connection, pending: list[UnsearchedNames], entries_max: int) -> list[str]:
+    """Continue a search for about ``entries_max`` names, update ``pending``, and return the paths with a quota. This is
+    several times faster than ``list_quotas``, because the results need no order, so SQLite can skip all files."""
+    found = []
+    while pending and entries_max > 0:
+        inode, path, after = pending.pop()
+        names = "SELECT name, inode FROM dirent WHERE parent = ? AND name > ? ORDER BY name LIMIT ?"
+        page = (inode, after, entries_max)
+        count, last = db.execute(f"SELECT count(*), max(name) FROM ({names})", page).fetchone()
+        if count == entries_max:
+            pending.append(UnsearchedNames(inode, path, last))
+        rows = db.execute(
+            f"SELECT name, inode, inode IN (SELECT inode FROM quota) AS has_quota FROM ({names}) d"
+            " WHERE has_quota OR EXISTS (SELECT 1 FROM dirent WHERE parent = d.inode)",
+            page,
+        )
+        for name, child, has_quota in rows.fetchall():
+            pending.append(UnsearchedNames(child, paths.join(path, name)))
+            if has_quota:
+                found.append(paths.join(path, name))
+        entries_max -= count + _QUERY_COST_ENTRIES
+    return found

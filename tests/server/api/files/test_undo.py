@@ -40,7 +40,7 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         cluster = await stack.enter_async_context(InProcessCluster(tmp_path, nodes=1, auth=AUTH))
         clients = [await stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT))]
         for name in ("thief", "other"):
-            token = await clients[0].token_create(name, ["writer:/"])
+            token = await clients[0].token_create(name, ["writer:/", "admin:/d/tree"])  # which gets a quota
             clients.append(await stack.enter_async_context(AsyncClient(cluster.urls[0], token=token)))
         yield Site(cluster, *clients)
 
