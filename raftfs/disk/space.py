@@ -28,8 +28,10 @@ from raftfs.errors import QuotaExceeded, StorageFull
 log = logging.getLogger(__name__)
 
 FULL_DISK_ADVICE: Final = (
-    "Delete unneeded files and shorten the history retention (raftfs cluster settings), or enlarge the disk"
+    "An administrator can see what uses the space, and how to free it, with `raftfs cluster capacity`; or enlarge the "
+    "disk"
 )
+"""Any writer gets this, so it cannot reveal the usage. Without that, no way of freeing space is sure to help."""
 
 _RESERVE_FILE: Final = "reserve"
 _SPARE_FILES_DIR: Final = "reserve-files"

@@ -230,16 +230,13 @@ def target_promoted_later_error(request: FollowArgs, source: FollowStatus, targe
     )
 
 
-def _drop_history_hint(target: str) -> str:
-    return (
-        f"{_format_command('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its "
-        "history"
-    )
+def _capacity_hint(target: str) -> str:
+    return f"{_format_command('cluster', 'capacity', '--endpoint', target)} shows how to free space on it"
 
 
 def target_full_error(request: FollowArgs, error: StorageFull) -> StorageFull:
     return StorageFull(
-        f"the target is full ({error.detail}). To free space on it, {_drop_history_hint(request.target)}, and "
+        f"the target is full ({error.detail}). {_capacity_hint(request.target)}, and "
         f"{request.once_command('--delete-before')} applies the source's deletions first"
     )
 
@@ -248,7 +245,7 @@ def too_full_to_promote_error(target: AsyncClient, snapshot: str | None, error: 
     url = _endpoints_argument(target)
     delete = f"{_format_command('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
     return StorageFull(
-        f"the target is too full to undo an unfinished change ({error.detail}). To free space, "
-        f"{delete * bool(snapshot)}{_drop_history_hint(url)}. Then repeat "
+        f"the target is too full to undo an unfinished change ({error.detail}). "
+        f"{delete * bool(snapshot)}{_capacity_hint(url)}. Then repeat "
         f"{_format_command('replicate', 'promote', '--to', url)}"
     )

@@ -143,6 +143,7 @@ ROUTES: Final = {
     "cluster/replace": Route("/v1/cluster/members/{id}/replace", {"POST": RequiredAccess.ADMIN}),
     "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": RequiredAccess.ADMIN}),
     "cluster/doctor": Route("/v1/cluster/doctor", _by_path("GET")),  # not ADMIN, which needs a quorum
+    "cluster/usage": Route("/v1/cluster/usage", _by_path("GET")),  # likewise
     "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
     "cluster/s3": Route("/v1/cluster/s3", {"GET": RequiredAccess.RIGHTS}),

@@ -250,6 +250,7 @@ class UploadEntry(_Response):
     - ``size``: the total size, or null if it will not be known until the last request.
     - ``metadata``: the metadata of the file that the upload will create.
     - ``expires_ms``: when the upload expires and is deleted.
+    - ``idle_s``: the time since it was started or last received data; null before release 0.3.1.
     """
 
     name: str
@@ -258,6 +259,7 @@ class UploadEntry(_Response):
     size: int | None
     metadata: dict[str, str] = Field(default_factory=dict)
     expires_ms: int
+    idle_s: int | None = None
 
 
 class UploadList(_Response):
@@ -878,6 +880,7 @@ class NodeReport(_Response):
     - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
       null if it never has.
     - ``permission_problem``: why the node could not read a chunk that it has not read or replaced since.
+    - ``verifies_pages``: whether it verifies each page of its database when it reads it; null before release 0.3.1.
     """
 
     id: str
@@ -893,6 +896,7 @@ class NodeReport(_Response):
     certificates: list[CertificateReport] = Field(default_factory=list)
     rollback_ms: int | None = None
     permission_problem: str | None = None
+    verifies_pages: bool | None = None
 
 
 class ClusterStatus(_Response):

@@ -1,4 +1,4 @@
-"""The JSON objects of health checks and backup reports. The rules of ``raftfs.models`` apply to them, too."""
+"""The JSON objects of health checks, disk usage and backup reports. The rules of ``raftfs.models`` apply to them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pydantic import Field
 from raftfs import limits
 from raftfs.models import _Request, _Response
 from raftfs.revisions import StoreRevision
+from raftfs.wording import human_bytes
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 
@@ -34,6 +35,48 @@ class HealthReport(_Response):
 
     node: str
     findings: list[HealthFinding]
+
+
+class DiskUse(_Response):
+    """One use of a disk. ``label`` describes it for people. ``kind`` is ``files``, ``history``, ``snapshots``,
+    ``kept``, ``locked``, ``withheld``, ``uploads``, ``garbage``, ``metadata`` or ``other``.
+    """
+
+    kind: str
+    label: str
+    bytes: int
+
+
+class MemberUsage(_Response):
+    """What uses the disk of a member. Shared data is counted once.
+
+    - ``unknown``: why the member has not reported its usage; null if it has.
+    - ``free_bytes``: the free space, including the reserve.
+    - ``is_estimate``: true if the sizes come from a sample, as they do in a large store.
+    - ``age_s``: the time since the measurement began.
+    - ``advice``: how to free space, for the largest use first. It is empty unless the disk is nearly full.
+    """
+
+    id: str
+    unknown: str | None = None
+    uses: list[DiskUse] = Field(default_factory=list)
+    free_bytes: int | None = None
+    is_estimate: bool = False
+    age_s: int = 0
+    advice: list[str] = Field(default_factory=list)
+
+    def describe(self) -> str:
+        """Return one line with the uses, largest first."""
+        if self.unknown is not None:
+            return f"the usage of the disk of {self.id} is unknown: {self.unknown}"
+        uses = sorted((use for use in self.uses if use.bytes), key=lambda use: -use.bytes)
+        return f"usage of the disk of {self.id}: " + ", ".join(f"{use.label} {human_bytes(use.bytes)}" for use in uses)
+
+
+class UsageReport(_Response):
+    """The disk usage of all members."""
+
+    members: list[MemberUsage]
 
 
 class BackupRequest(_Request):

@@ -152,7 +152,7 @@ READ_ONLY = {
     "recovery/exports",
     "reader",
 }
-READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}
+READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "space_usage", "wiping"}
 """Modules of ``raftfs/server/state`` that are not involved in applying commands."""
 
 EXEMPT_CONSTANTS = {

@@ -190,7 +190,7 @@ async def test_full_majority_rejects_new_data_but_allows_deletion(tmp_path: Path
         await poll_free_space(three)
         assert three.log.leader == "n1"
         for body in (b"small", BIG[::-1]):
-            with pytest.raises(errors.StorageFull, match=r"Delete unneeded files .* or enlarge the disk") as caught:
+            with pytest.raises(errors.StorageFull, match=r"raftfs cluster capacity.* or enlarge the disk") as caught:
                 await three.put("/new", body)
             assert caught.value.outcome == "not_applied"
         with pytest.raises(errors.StorageFull):
@@ -395,4 +395,4 @@ async def test_full_single_node_gives_its_advice_once(tmp_path: Path) -> None:
         make_disks_full(one, "n1")
         with pytest.raises(errors.StorageFull) as caught:
             await one.leader.proposer.propose(MakeDirectory("/d"))
-        assert caught.value.detail.count("Delete unneeded files") == 1
+        assert caught.value.detail.count("raftfs cluster capacity") == 1

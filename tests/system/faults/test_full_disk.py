@@ -60,7 +60,7 @@ def check_write_rejected(cluster: LocalCluster, data: bytes) -> None:
     """Check that a write is rejected with a clear error and advice, and leaves no file behind."""
     response = put(cluster.url, "/refused", data)
     assert (response.status, response.code, response.outcome) == (507, "storage_full", "not_applied"), str(response)
-    assert "Delete unneeded files and shorten the history retention" in response.json["detail"]
+    assert "raftfs cluster capacity" in response.json["detail"]
     assert get(cluster.url, "/refused").status == 404
 
 

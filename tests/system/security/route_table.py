@@ -398,6 +398,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ],
     ("counters", "POST"): [Row("/v1/counters", ADMIN, 204, {"revision": 1})],
     ("cluster/doctor", "GET"): [Row("/v1/cluster/doctor", ADMIN)],
+    ("cluster/usage", "GET"): [Row("/v1/cluster/usage", ADMIN)],
     ("whoami", "GET"): [Row("/v1/whoami", authenticated)],
     ("cluster", "GET"): [Row("/v1/cluster", authenticated)],
     ("cluster/leader", "GET"): [Row("/v1/cluster/leader", anyone)],

@@ -47,6 +47,7 @@ from raftfs.server.api.protocol.parameters import (
     RECURSIVE,
     SKIP_PRUNED,
     STAT_HEADERS,
+    UPLOAD_NAME_SCHEMA,
     enum_schema,
     int_schema,
 )
@@ -62,6 +63,7 @@ from raftfs.server.service.bucket_cache import describe_directory, with_version_
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state import Page, Reader, Stat, UploadState
+from raftfs.server.state.chunks.uploads import load_last_activity_ms
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.queries.listing import decode_listing_cursor, encode_listing_cursor
 from raftfs.server.state.storage.namespace import PRUNED_INODE, PRUNED_REVISION
@@ -85,6 +87,14 @@ _ORDER: Final = Parameter(
     "page.",
     enum_schema("paths", "keys"),
 )
+_UPLOAD: Final = Parameter(
+    "upload",
+    "Instead of the file, return all data that this unfinished upload to the path has received, without attributes. "
+    "Requires `put` as well. `raftfs doctor` uses this to test downloads without creating a file.",
+    UPLOAD_NAME_SCHEMA,
+)
+_NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
+"""Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
 _CONTENT_RANGE: Final = Parameter(
     "Content-Range", "The byte range in the response, for example `bytes 0-99/1234`.", required=True
 )
@@ -92,7 +102,7 @@ _CONTENT_RANGE: Final = Parameter(
 
 class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
+        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD, _UPLOAD),
         headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
             200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*_FILE_HEADERS, _CONTENT_RANGE)),
@@ -100,15 +110,23 @@ class ReadRoutes(RouteGroup):
         },
         raises=(
             *_LOOKUP_ERRORS, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
-            errors.ChunkUnavailable,
+            errors.ChunkUnavailable, errors.UploadNotFound,
         ),
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
         read, path = parse_read_options(request), normalize(request.path)
+        if (upload := request.query.get("upload")) is not None:
+            return await self._get_upload_data(request, path, upload)
         if has_role("get", path) and exceeds_frame(request, path, self.service.reader):
             require_role("get", path)  # records that permissions were checked
             return Response(status=0)
         return file_response(await self.service.files.open(path, read), request)
+
+    async def _get_upload_data(self, request: Request, path: str, name: str) -> Response:
+        opened = await self.service.files.open_upload(path, name, parse_read_options(request))
+        headers = {"Content-Type": "application/octet-stream", "Cache-Control": "no-store", **_NO_SCRIPTS_HEADERS}
+        add_freshness_headers(headers, opened.info)
+        return _content_response(opened, 0, opened.stat.size, 200, headers, zero_copy=request.peer.supports_zero_copy)
 
     @operation(
         "HEAD /v1/files/{path}",
@@ -212,15 +230,16 @@ class ReadRoutes(RouteGroup):
         query, path = request.query, normalize(request.query.get("path") or ROOT)
         beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
         needed = required_actions.to_list_uploads(beginning)
-        found, _ = await self.service.files.query(
-            path,
-            parse_read_options(request),
-            lambda reader: reader.uploads(path, beginning, after, limit),
-            needed=needed,
-        )
-        next_after = found[-1].name if len(found) == limit else None
         now_ms = self.service.context.consensus.clocks.time_ms()
-        return json_response({"uploads": [_upload_json(one, now_ms) for one in found], "next": next_after})
+
+        def read_page(reader: Reader) -> list[dict[str, Any]]:
+            uploads = reader.uploads(path, beginning, after, limit)
+            active_ms = reader.run_query(load_last_activity_ms, [one.id for one in uploads])
+            return [_upload_json(one, now_ms, active_ms[one.id]) for one in uploads]
+
+        found, _ = await self.service.files.query(path, parse_read_options(request), read_page, needed=needed)
+        next_after = found[-1]["name"] if len(found) == limit else None
+        return json_response({"uploads": found, "next": next_after})
 
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
@@ -387,13 +406,13 @@ def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, re
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
 
-def _upload_json(one: UploadState, now_ms: int) -> dict[str, Any]:
+def _upload_json(one: UploadState, now_ms: int, active_ms: int) -> dict[str, Any]:
     size, metadata = (None, {}) if one.plan is None else (one.plan.size, one.plan.metadata)
     expires_ms = one.expires_at_ms
     if (owner := private_owner(one.name or "")) is not None:
         expires_ms = min(expires_ms, now_ms + 1000 * owner.idle_s)
     return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
-            "expires_ms": expires_ms}  # fmt: skip
+            "expires_ms": expires_ms, "idle_s": max(0, now_ms - active_ms) // 1000}  # fmt: skip
 
 
 def json_read_response(value: object, info: ReadInfo) -> Response:
@@ -459,9 +478,7 @@ def _read_response_headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
         headers |= object_lock_headers(info.object_lock)
     headers["Accept-Ranges"] = "bytes"
     headers["Cache-Control"] = "no-cache"
-    # Stored files share an origin with the API and the dashboard, so they must not run scripts in it.
-    headers["X-Content-Type-Options"] = "nosniff"
-    headers["Content-Security-Policy"] = "sandbox"
+    headers |= _NO_SCRIPTS_HEADERS
     return headers
 
 

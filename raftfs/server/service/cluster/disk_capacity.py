@@ -164,8 +164,8 @@ class FullDiskPolicy:
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
         if self._reader.settings()["history_age_s"]:
             raise StorageFull(
-                f"{where}, and deleted files stay in the history. Shorten the history retention first (raftfs cluster "
-                "settings history_age_s=0 deletes all history permanently), or enlarge the disks",
+                f"{where}, so files can be deleted only with the setting history_age_s=0, which permanently deletes "
+                f"all history. There may be a better way. {FULL_DISK_ADVICE}",
                 outcome="not_applied",
             )
 

@@ -193,6 +193,7 @@ class ClusterView:
             certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
             rollback_ms=self._consensus.status().rollback_ms or None,
             permission_problem=self.permission_problem(),
+            verifies_pages=self._reader.verifies_pages,
         )
 
     def owns_slots(self, member: str) -> bool:

@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
+from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound, UploadNotFound
 from raftfs.paths import normalize
-from raftfs.revisions import StoreRevision
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
@@ -87,6 +87,20 @@ class Files:
         is_ancestor = bool(readable_subtrees(path, needed))
         version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
         return self._open_version(version, info, read.revision)
+
+    async def open_upload(self, path: str, name: str, read: ReadOptions) -> OpenFile:
+        """Open the bytes that the named upload to ``path`` has received. The caller needs the permissions with which
+        it could commit the upload and read the file. Raises UploadNotFound."""
+        path = normalize(path)
+        age_ms = await self._read_gate.authorize_and_wait(path, read, "get,put")
+        with self._reader.transaction():
+            info = self._read_gate.build_read_info(self._reader, read, age_ms)
+            upload = self._reader.find_upload(name)
+        if upload is None or upload.path != path:
+            raise UploadNotFound(f"there is no upload {name} to {path}: it was finished or aborted, or has expired")
+        stat = Stat(path, False, inode=0, size=upload.offset, revision=FileRevision(0), created_ms=0, modified_ms=0)
+        version = FileVersion(stat, upload.id, None)
+        return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair)
 
     def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
         """Open the file at a normalized path in the state that ``info`` describes, without a read barrier. Permissions

@@ -7,7 +7,9 @@ references. An unreferenced chunk loses its row, and the chunk store may delete 
 
 from __future__ import annotations
 
+import json
 import sqlite3
+from collections.abc import Sequence
 from typing import NamedTuple, NoReturn
 
 from raftfs import paths
@@ -67,6 +69,12 @@ class UploadSummary(NamedTuple):
 
 def summarize_uploads(db: sqlite3.Connection) -> list[UploadSummary]:
     return [UploadSummary(*row) for row in db.execute("SELECT id, name, expires_at_ms FROM upload")]
+
+
+def load_last_activity_ms(db: sqlite3.Connection, upload_ids: Sequence[int]) -> dict[int, int]:
+    """Return when each of these uploads was started or last received data."""
+    query = "SELECT id, expires_at_ms - expires_ms FROM upload WHERE id IN (SELECT value FROM json_each(?))"
+    return dict(db.execute(query, (json.dumps(upload_ids),)))
 
 
 def _upload_from_row(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:

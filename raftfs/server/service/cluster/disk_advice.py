@@ -1,0 +1,69 @@
+"""How to free space on a disk, given what uses it. No step is advised that would destroy data and free nothing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftfs import limits
+from raftfs.wording import describe_duration, human_bytes
+
+if TYPE_CHECKING:
+    from raftfs.config import NodeConfig
+
+
+class SharedFiles(NamedTuple):
+    """The bytes of current files that would stay stored if the files were deleted and the history were emptied."""
+
+    locked_bytes: int
+    snapshot_bytes: int
+
+
+_HARMLESS_TO_FREE: Final = ("uploads", "garbage")
+_ADVICE: Final = {
+    "history": "old versions and deleted files use {size}: lower history_age_s with `raftfs cluster settings`, which "
+    "permanently deletes the older ones, or erase only deleted files with `raftfs trash empty PATH`",
+    "snapshots": "snapshots keep {size} of replaced and deleted files: delete some with `raftfs snapshot delete`",
+    "kept": "history policies keep {size} of old versions: see `raftfs history-policy list`, and shorten a policy or "
+    "delete versions with `raftfs history delete`",
+    "locked": "object lock and locked snapshots retain {size} until their locks end: enlarge the disk",
+    "withheld": "this standby withholds {size} that its source has deleted: erase that with `raftfs replicate "
+    "purge-withheld`",
+    "uploads": "unfinished uploads use {size}: see `raftfs uploads list`, and abort the abandoned ones with `raftfs "
+    "uploads abort --idle 1h`",
+    "garbage": "{size} is no longer needed: wait for its collection, which takes about {collection}, or up to "
+    f"{describe_duration(limits.HISTORY_READ_S * 1000)} more after a permanent deletion",
+    "metadata": "the database and the Raft log use {size}, which depends on the number of files and changes: enlarge "
+    "the disk",
+    "other": "{size} is not data of the store: look for other files on this disk, or enlarge it",
+}
+
+
+def advise(sizes: Counter[str], shared: SharedFiles, config: NodeConfig) -> list[str]:
+    """Return advice for the largest use, and then for each other one that is a substantial part of the disk. If the
+    largest can be freed without losing stored files, no step is advised that loses any."""
+    collection = describe_duration(round(1000 * (config.chunk_grace_s + config.collect_period_s)))
+    advice: list[str] = []
+    uses = sizes.most_common()
+    if uses[0][0] in _HARMLESS_TO_FREE:
+        uses = [(use, size) for use, size in uses if use in _HARMLESS_TO_FREE]
+    for use, size in uses:
+        if advice and size * 100 < sizes.total() * limits.USAGE_ADVISED_PERCENTS_MIN:
+            break
+        if use == "files":
+            advice.append(_advise_on_files(size, shared))
+        else:
+            advice.append(_ADVICE[use].format(size=human_bytes(size), collection=collection))
+    return advice
+
+
+def _advise_on_files(size: int, shared: SharedFiles) -> str:
+    used = f"files use {human_bytes(size)}"
+    if (size - shared.locked_bytes) * 100 < size * limits.USAGE_ADVISED_PERCENTS_MIN:
+        return f"{used}, and object lock or locked snapshots would retain them if they were deleted: enlarge the disk"
+    advice = f"{used}: enlarge the disk, or delete files and then erase them with `raftfs trash empty PATH`"
+    if shared.locked_bytes:
+        advice += f" (locks would retain {human_bytes(shared.locked_bytes)} of them)"
+    if shared.snapshot_bytes:
+        advice += f" (snapshots would keep {human_bytes(shared.snapshot_bytes)} of them, so delete those too)"
+    return advice

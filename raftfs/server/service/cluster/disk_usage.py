@@ -1,0 +1,195 @@
+"""What uses each member's disk. A member measures its own disk when it is asked; ``disk_advice`` says what to do.
+
+A byte with several holders counts for the one that comes first in ``_USE_OF_HOLDER``. The figure of a later use is thus
+space that no earlier one needs: deleting a snapshot, for example, releases exactly the bytes of "snapshots".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from pydantic import ValidationError
+
+from raftfs import limits
+from raftfs.errors import RaftfsError
+from raftfs.models.monitoring import DiskUse, MemberUsage
+from raftfs.server.chunks import ChunkStore
+from raftfs.server.chunks.reader import FOLDERS
+from raftfs.server.service.cluster import disk_advice
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.state import Reader
+from raftfs.server.state.space_usage import Holder, count_dead_pack_bytes, measure_held_bytes
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+
+_USE_OF_HOLDER: Final = {
+    Holder.FILE: "files",
+    Holder.LOCK: "locked",
+    Holder.POLICY: "kept",
+    Holder.WITHHELD: "withheld",
+    Holder.SNAPSHOT: "snapshots",
+    Holder.HISTORY: "history",
+    Holder.UPLOAD: "uploads",
+}
+_LABELS: Final = {
+    "files": "files",
+    "history": "history and trash",
+    "snapshots": "snapshots",
+    "kept": "versions kept by policies",
+    "locked": "locked versions and snapshots",
+    "withheld": "withheld versions",
+    "uploads": "unfinished uploads",
+    "garbage": "garbage awaiting collection",
+    "metadata": "database and Raft log",
+    "other": "other data on the disk",
+}
+
+
+class _Measurement(NamedTuple):
+    sizes: Counter[str]  # by the keys of _LABELS
+    shared_files: disk_advice.SharedFiles
+    is_estimate: bool
+    started_s: float
+    cost_s: float  # its duration; 0 if it is cheap enough to repeat for every request
+
+
+class DiskUsageMeter:
+    """``thread`` is used for nothing else, because a measurement can take minutes."""
+
+    def __init__(
+        self, context: ServiceContext, cluster: ClusterView, store: ChunkStore, thread: DatabaseReaderThread
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._store = store
+        self._thread = thread
+        self._latest: _Measurement | None = None
+        self._running: asyncio.Task[None] | None = None
+        context.transport.set_handler("usage", self._on_usage_request)
+
+    async def collect_member_reports(self, wait_s: float) -> list[MemberUsage]:
+        """Return every member's usage. A member that needs longer than ``wait_s`` reports its previous measurement."""
+        statuses = await self._cluster.query_peer_statuses()
+        silent = [MemberUsage(id=name, unknown="it does not respond") for name, one in statuses.items() if one is None]
+        requests = [self._request_report(name, wait_s) for name, one in statuses.items() if one is not None]
+        reports = await asyncio.gather(self._report(wait_s), *requests)
+        return sorted([*reports, *silent], key=lambda report: report.id)
+
+    async def _request_report(self, peer: str, wait_s: float) -> MemberUsage:
+        try:
+            timeout_s = wait_s + 2 * limits.STATUS_S_MAX
+            response = await self._context.transport.request(peer, "usage", str(wait_s).encode(), timeout_s=timeout_s)
+            return MemberUsage.model_validate_json(bytes(response))
+        except (RaftfsError, ValidationError):
+            return MemberUsage(id=peer, unknown="it did not report it; releases before 0.3.1 cannot")
+
+    async def _on_usage_request(self, peer: str, payload: memoryview) -> bytes:
+        report = await self._report(float(bytes(payload)))
+        return report.model_dump_json().encode()
+
+    async def _report(self, wait_s: float) -> MemberUsage:
+        me = self._cluster.node_id
+        if self._running is None and self._is_measurement_due():
+            self._running = self._context.background.spawn(self._measure(), "disk usage")
+        if (running := self._running) is not None:
+            await asyncio.wait([running], timeout=wait_s)
+            if running.done() and (error := running.exception()) is not None:
+                return MemberUsage(id=me, unknown=f"the measurement failed: {error}")
+        latest = self._latest
+        if latest is None:
+            return MemberUsage(id=me, unknown="it is still measuring; ask again in a minute")
+        advice = []
+        if self._is_low_on_space:
+            advice = disk_advice.advise(latest.sizes, latest.shared_files, self._context.config)
+        return MemberUsage(
+            id=me,
+            uses=[DiskUse(kind=kind, label=label, bytes=latest.sizes[kind]) for kind, label in _LABELS.items()],
+            free_bytes=self._context.space.free_bytes,
+            is_estimate=latest.is_estimate,
+            age_s=round(self._context.clock.monotonic() - latest.started_s),
+            advice=advice,
+        )
+
+    @property
+    def _is_low_on_space(self) -> bool:
+        space = self._context.space
+        return space.full or space.free_bytes * 100 < space.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN
+
+    def _is_measurement_due(self) -> bool:
+        if self._latest is None:
+            return True
+        times = limits.USAGE_REST_TIMES_WHEN_LOW if self._is_low_on_space else limits.USAGE_REST_TIMES
+        return self._context.clock.monotonic() >= self._latest.started_s + times * self._latest.cost_s
+
+    async def _measure(self) -> None:
+        try:
+            segments = [path for path, _ in self._context.consensus.durable_log_segments]
+            self._latest = await self._thread.call(partial(self._measure_in_thread, segments))
+        finally:
+            self._running = None
+
+    def _measure_in_thread(self, log_segments: Sequence[Path], reader: Reader) -> _Measurement:
+        context = self._context
+        started_s = context.clock.monotonic()
+        started_cpu_s = time.thread_time()
+        held = measure_held_bytes(reader, self._store.has)
+        by_holders = held.chunks + held.inline
+        sizes = Counter[str]()
+        for holders, size in by_holders.items():
+            sizes[_use_of(holders)] += size
+        sizes["garbage"] += self._measure_unreferenced_chunks(reader, held.chunk_stride)
+
+        dead_pack_bytes = reader.run_query(count_dead_pack_bytes)
+        sizes["garbage"] += dead_pack_bytes
+        state_files = [*context.config.data_dir.glob("state.db*"), *context.config.data_dir.glob("state.db-packs/*")]
+        state_bytes = _total_size(state_files) - held.inline.total() - dead_pack_bytes
+        sizes["metadata"] = max(0, state_bytes) + _total_size(log_segments)
+
+        context.space.refresh()
+        sizes["other"] = max(0, context.space.total_bytes - context.space.free_bytes - sizes.total())
+        is_cheap = time.thread_time() - started_cpu_s < limits.USAGE_UNCACHED_CPU_S_MAX
+        return _Measurement(
+            sizes,
+            _find_shared_files(by_holders),
+            is_estimate=max(held.chunk_stride, held.inline_stride) > 1,
+            started_s=started_s,
+            cost_s=0.0 if is_cheap else context.clock.monotonic() - started_s,
+        )
+
+    def _measure_unreferenced_chunks(self, reader: Reader, stride: int) -> int:
+        """Compare every ``stride``-th directory with the state, because the collector's queue lags by a round."""
+        stride = min(stride, FOLDERS)
+        total = 0
+        for slot in range(0, FOLDERS, stride):
+            raise_if_read_cancelled()
+            if stored := self._store.digests_in_slot(slot):
+                total += sum(map(self._store.stored_bytes, stored - reader.chunks_in_slot(slot).keys()))
+        return total * stride
+
+
+def _use_of(holders: Holder) -> str:
+    return next((use for holder, use in _USE_OF_HOLDER.items() if holder in holders), "garbage")
+
+
+def _find_shared_files(by_holders: Counter[Holder]) -> disk_advice.SharedFiles:
+    files = {holders: size for holders, size in by_holders.items() if Holder.FILE in holders}
+    return disk_advice.SharedFiles(
+        locked_bytes=sum(size for holders, size in files.items() if Holder.LOCK in holders),
+        snapshot_bytes=sum(size for holders, size in files.items() if Holder.SNAPSHOT in holders),
+    )
+
+
+def _total_size(files: Iterable[Path]) -> int:
+    total = 0
+    for file in files:
+        with suppress(FileNotFoundError):
+            total += file.stat().st_size
+    return total

@@ -1,0 +1,290 @@
+"""Finds out what keeps the stored bytes alive: current files, the history, snapshots, locks or unfinished uploads.
+
+Many versions can share a content, and many contents a chunk, so the sizes of files cannot simply be added up. This
+module marks each stored *piece* (a chunk, or the inline bytes of a content) with all of its holders instead.
+
+No index leads from a piece to its holders, so whole tables are scanned; never call this on the event loop. Two things
+keep that affordable. Beyond a fixed number of pieces, only a uniform sample is followed, which bounds the memory. And
+each batch of rows has its own transaction, because a long one makes the WAL grow on a disk that may be full. Changes
+between the batches can make the result slightly wrong, so it must never decide what is deleted.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping
+from enum import IntFlag, auto
+from typing import Any, Final, NamedTuple
+
+from raftfs import limits
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.reader import Reader
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.forgotten import has_forgotten_rows
+from raftfs.server.state.storage.packs import LENGTH_SQL
+from raftfs.server.state.storage.retained_versions import retaining_tables
+from raftfs.server.state.storage.schema import INTEGER_MAX
+
+
+class Holder(IntFlag):
+    """The reasons for which a piece is stored. A piece without any is garbage."""
+
+    FILE = auto()
+    LOCK = auto()  # object lock, or a locked snapshot
+    POLICY = auto()  # a history policy
+    WITHHELD = auto()
+    SNAPSHOT = auto()
+    HISTORY = auto()  # an old version or a deleted file
+    UPLOAD = auto()
+
+
+class HeldBytes(NamedTuple):
+    """The bytes of chunks and of inline data, for each exact combination of holders. Every byte is counted once.
+    ``chunk_stride``, ``inline_stride``: one of this many pieces was followed; 1 means all."""
+
+    chunks: Counter[Holder]
+    inline: Counter[Holder]
+    chunk_stride: int
+    inline_stride: int
+
+
+_HOLDER_OF_TABLE: Final = {
+    "locked_version": Holder.LOCK,
+    "kept_version": Holder.POLICY,
+    "withheld_version": Holder.WITHHELD,
+}
+_IS_FORGOTTEN_SQL: Final = "EXISTS (SELECT 1 FROM forgotten WHERE inode = version_past.inode AND revision = rev_from)"
+_RANKS: Final = 2**32  # a sample consists of the pieces whose pseudorandom rank is below a limit
+_RANK_FACTOR: Final = 2654435761  # Knuth's multiplicative hash, which spreads consecutive ids evenly
+_CONTENT_RANK_SQL: Final = f"{{}} % {_RANKS // 2} * {_RANK_FACTOR} % {_RANKS}"
+_FILTER_BYTES: Final = 2**21
+_MAY_BE_SAMPLED_SQL: Final = f"substr(:filter, {{}} % {_FILTER_BYTES} + 1, 1) = x'01'"
+
+
+class _Piece(NamedTuple):
+    rank: int
+    content: int
+    length: int
+    digest: bytes = b""  # empty for inline bytes
+
+
+class _Sample:
+    """The pieces whose rank is below ``rank_limit``. The limit is halved whenever there are too many."""
+
+    def __init__(self, pieces_max: int) -> None:
+        self._pieces_max = pieces_max
+        self.pieces: list[_Piece] = []
+        self.stride = 1
+
+    @property
+    def rank_limit(self) -> int:
+        return _RANKS // self.stride
+
+    def add(self, piece: _Piece) -> None:
+        if piece.rank < self.rank_limit:
+            self.pieces.append(piece)
+        while len(self.pieces) > self._pieces_max:
+            self.stride *= 2
+            self.pieces = [one for one in self.pieces if one.rank < self.rank_limit]
+
+
+def measure_held_bytes(
+    reader: Reader, is_stored: Callable[[bytes], bool], pieces_max: int = limits.USAGE_SAMPLE_PIECES
+) -> HeldBytes:
+    """Attribute the stored bytes to their holders. Count only the chunks for whose digest ``is_stored`` is true."""
+    chunks = _sample_chunks(reader, pieces_max)
+    inline = _sample_inline_bytes(reader, pieces_max)
+    holders = _find_holders(reader, {piece.content for piece in (*chunks.pieces, *inline.pieces)})
+    found = HeldBytes(Counter(), Counter(), chunks.stride, inline.stride)
+    for piece in inline.pieces:
+        found.inline[holders[piece.content]] += piece.length * inline.stride
+    chunk_holders = defaultdict[tuple[bytes, int], Holder](lambda: Holder(0))
+    for piece in chunks.pieces:
+        chunk_holders[piece.digest, piece.length] |= holders[piece.content]
+    for (digest, length), holder in chunk_holders.items():
+        raise_if_read_cancelled()
+        if is_stored(digest):
+            found.chunks[holder] += length * chunks.stride
+    return found
+
+
+def count_dead_pack_bytes(db: sqlite3.Connection) -> int:
+    """Return the bytes in packs that no content refers to."""
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.PACKS:
+        return 0
+    return int(db.execute("SELECT coalesce(sum(max(0, size - live)), 0) FROM pack").fetchone()[0])
+
+
+def _sample_chunks(reader: Reader, pieces_max: int) -> _Sample:
+    """A sampled chunk appears once for each reference. Its rank omits the first byte, which decides its placement."""
+    sample = _Sample(pieces_max)
+    query = "SELECT content, length, digest FROM content_chunk WHERE {batch} AND substr(digest, 2, 4) <= :last_rank"
+
+    def parameters() -> dict[str, Any]:
+        return {"last_rank": max(0, sample.rank_limit - 1).to_bytes(4)}
+
+    for content, length, digest in _scan(reader, "content_chunk", "content, offset", query, parameters):
+        sample.add(_Piece(int.from_bytes(digest[1:5]), content, length, digest))
+    return sample
+
+
+def _sample_inline_bytes(reader: Reader, pieces_max: int) -> _Sample:
+    sample = _Sample(pieces_max)
+    # Appended rows are ranked separately, or a sample would have all rows of a long log file, or none.
+    for table, key, content, ranked in (
+        ("content", "id", "id", "id"),
+        ("content_appended", "content, offset", "content", "(content + offset)"),
+    ):
+        rank = _CONTENT_RANK_SQL.format(ranked)
+        query = f"SELECT {rank}, {content}, {LENGTH_SQL} FROM {table} WHERE {{batch}} AND {rank} < :limit"
+        for row in _scan(reader, table, key, query, lambda: {"limit": sample.rank_limit}):
+            sample.add(_Piece(*row))
+    return sample
+
+
+def _find_holders(reader: Reader, contents: set[int]) -> dict[int, Holder]:
+    """Return the holders of each of these contents. A patch series holds its base and its patches, for as long as any
+    of its patched contents is held."""
+    if reader.applied_position().format < Since.PATCHES:
+        return _find_direct_holders(reader, contents)
+    series_parts = [
+        *_scan_for(reader, "series", "id", "id, base", "base", contents),
+        *_scan_for(reader, "patch", "series, offset, length, content", "series, content", "content", contents),
+    ]
+    sampled_series = {series for series, _ in series_parts}
+    patched = list(_scan_for(reader, "patched", "content", "content, series", "series", sampled_series))
+    holders = _find_direct_holders(reader, contents | {content for content, _ in patched})
+    series_holders = dict.fromkeys(sampled_series, Holder(0))
+    for content, series in patched:
+        series_holders[series] |= holders[content]
+    for series, content in series_parts:
+        holders[content] |= series_holders[series]
+    return holders
+
+
+def _find_direct_holders(reader: Reader, contents: set[int]) -> dict[int, Holder]:
+    """The tables are scanned in the order in which a reference moves through them, so that none is missed."""
+    holders = dict.fromkeys(contents, Holder(0))
+    snapshots = _SnapshotRevisions(reader)
+    for (content,) in _scan_for(reader, "upload", "id", "id", "id", contents):
+        holders[content] |= Holder.UPLOAD
+    deleted_at = _find_deleted_files(reader, contents)
+    current = _scan_for(reader, "version", "inode", "inode, rev_from, content", "content", contents)
+    for inode, rev_from, content in current:
+        holders[content] |= Holder.HISTORY if inode in deleted_at else Holder.FILE
+        holders[content] |= snapshots.holders_of(rev_from, deleted_at.get(inode, INTEGER_MAX))
+    is_forgotten_sql = _IS_FORGOTTEN_SQL if reader.run_query(has_forgotten_rows) else "FALSE"
+    columns = f"{is_forgotten_sql}, rev_from, rev_to, content"
+    past = _scan_for(reader, "version_past", "inode, rev_from", columns, "content", contents)
+    for is_forgotten, rev_from, rev_to, content in past:
+        holders[content] |= snapshots.holders_of(rev_from, rev_to)
+        if not is_forgotten:  # pruning deletes a forgotten version within minutes, whatever the retention
+            holders[content] |= Holder.HISTORY
+    for table in reader.run_query(retaining_tables):
+        for (content,) in _scan_for(reader, table, "id", "content", "content", contents):
+            holders[content] |= _HOLDER_OF_TABLE[table]
+    return holders
+
+
+class _SnapshotRevisions:
+    def __init__(self, reader: Reader) -> None:
+        snapshots = reader.run_query(load_snapshots)
+        self._revisions = {
+            Holder.LOCK: sorted(one.revision for one in snapshots if one.is_locked),
+            Holder.SNAPSHOT: sorted(one.revision for one in snapshots if not one.is_locked),
+        }
+
+    def holders_of(self, rev_from: int, rev_to: int) -> Holder:
+        """Return the kinds of snapshots that include a version of the revisions [``rev_from``, ``rev_to``)."""
+        found = Holder(0)
+        for holder, revisions in self._revisions.items():
+            if bisect_left(revisions, rev_from) < bisect_left(revisions, rev_to):
+                found |= holder
+        return found
+
+
+def _find_deleted_files(reader: Reader, contents: Collection[int]) -> dict[int, int]:
+    """Return the revision of the deletion, by inode, of the deleted files that have one of these contents. Their last
+    versions stay among the live rows until they are pruned, as does everything below a deleted directory."""
+    deleted_at: dict[int, int] = {}
+
+    def visit(inode: int, content: int | None, revision: int) -> None:
+        query = "SELECT inode, content FROM dirent JOIN version USING (inode) WHERE {batch}"
+        pending: list[Iterator[Any]] = [iter([(inode, content)])]  # the unvisited entries of each level
+        while pending:
+            entry = next(pending[-1], None)
+            if entry is None:
+                pending.pop()
+                continue
+            inode, content = entry
+            if content is None:
+                pending.append(_scan(reader, "dirent", "name", query, scope=f"parent = {inode}"))
+            elif content in contents:
+                deleted_at[inode] = revision
+
+    removed = (
+        "SELECT inode, content, rev_to FROM dirent_past JOIN (SELECT inode, content FROM version) USING (inode)"
+        f" WHERE {{batch}} AND gone AND (content IS NULL OR {_MAY_BE_SAMPLED_SQL.format('content')})"
+    )
+    content_filter = _build_filter(contents)
+    for row in _scan(reader, "dirent_past", "parent, name, rev_from", removed, lambda: content_filter):
+        visit(*row)
+    for row in _scan(reader, "directory_gone", "inode", "SELECT inode, NULL, rev_to FROM directory_gone WHERE {batch}"):
+        visit(*row)
+    return deleted_at
+
+
+def _build_filter(ids: Collection[int]) -> dict[str, Any]:
+    """Return the parameter of ``_MAY_BE_SAMPLED_SQL``, with which SQLite skips nearly all rows that have other ids."""
+    flags = bytearray(_FILTER_BYTES)
+    for one in ids:
+        flags[one % _FILTER_BYTES] = 1
+    return {"filter": bytes(flags)}
+
+
+def _scan_for(reader: Reader, table: str, key: str, columns: str, column: str, ids: Collection[int]) -> Iterator[Any]:
+    """Yield the ``columns`` of the rows whose ``column``, which must be the last of them, has one of these ids."""
+    if not ids:
+        return
+    query = f"SELECT {columns} FROM {table} WHERE {{batch}} AND {_MAY_BE_SAMPLED_SQL.format(column)}"
+    id_filter = _build_filter(ids)
+    for row in _scan(reader, table, key, query, lambda: id_filter):
+        if row[-1] in ids:
+            yield row
+
+
+def _scan(
+    reader: Reader,
+    table: str,
+    key: str,
+    query: str,
+    parameters: Callable[[], Mapping[str, Any]] = dict,
+    scope: str = "TRUE",
+) -> Iterator[Any]:
+    """Run ``query`` for each batch of the table's rows, and yield its rows. The query has ``{batch}`` in its WHERE
+    clause. ``key``: the columns of the primary key, apart from those that the condition ``scope`` fixes."""
+    condition = scope
+    bounds: dict[str, Any] = {}
+    while True:
+        raise_if_read_cancelled()
+        following = f"SELECT {key} FROM {table} WHERE {condition} ORDER BY {key} LIMIT 1 OFFSET :rows"
+        next_keys = reader.run_query(_select, following, {**bounds, "rows": limits.USAGE_ROWS_PER_READ})
+        if not next_keys:
+            yield from reader.run_query(_select, query.format(batch=condition), {**bounds, **parameters()})
+            return
+        stop = {f"stop{number}": value for number, value in enumerate(next_keys[0])}
+        batch = f"{condition} AND ({key}) < ({_placeholders(stop)})"
+        yield from reader.run_query(_select, query.format(batch=batch), {**bounds, **stop, **parameters()})
+        bounds = {f"start{number}": value for number, value in enumerate(next_keys[0])}
+        condition = f"{scope} AND ({key}) >= ({_placeholders(bounds)})"
+
+
+def _placeholders(names: Collection[str]) -> str:
+    return ", ".join(f":{name}" for name in names)
+
+
+def _select(db: sqlite3.Connection, query: str, parameters: Mapping[str, Any]) -> list[Any]:
+    return db.execute(query, parameters).fetchall()
