@@ -63,6 +63,7 @@ _COMMANDS_BY_HEADING: Final = {
         "cluster": "commands.admin.cluster.app",
         "apply": "commands.admin.apply.apply",
         "doctor": "commands.admin.doctor.doctor",
+        "uploads": "commands.admin.uploads.app",
         "replicate": "commands.admin.follow.app",
         "token": "commands.admin.tokens.app",
         "user": "commands.admin.users.user_app",

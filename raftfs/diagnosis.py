@@ -21,11 +21,11 @@ from urllib.parse import urlsplit
 
 from raftfs import limits, paths
 from raftfs.compatibility.formats import Since
-from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Forbidden, NoSuchRoute, ProviderUnavailable, RaftfsError, UpgradeUnfinished
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport, WitnessReport
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
+from raftfs.models.monitoring import MemberUsage
 from raftfs.models.sign_in import Binding, ProviderDetails, ProviderList
 from raftfs.models.validation import Model
 from raftfs.net.addresses import split_address
@@ -175,8 +175,7 @@ _DATA_NODES_UNAVAILABLE: Final = ProblemTemplate(
 _WITNESS_DISK_FULL: Final = ProblemTemplate(
     "critical",
     "witness",
-    "enlarge its disk, or delete small files and reduce history retention (raftfs cluster settings); until then, keep "
-    "all data nodes running",
+    "enlarge its disk, or free space as `raftfs cluster capacity` advises; until then, keep all data nodes running",
 )
 _STORAGE_FAULT: Final = ProblemTemplate(
     "critical",
@@ -209,9 +208,19 @@ _CLUSTER_TIME_AHEAD: Final = ProblemTemplate(
     "cluster time back",
 )
 _DISK_FULL: Final = ProblemTemplate(
-    "critical", "disk", "delete files and reduce history retention (raftfs cluster settings), or enlarge the disk"
+    "critical",
+    "disk",
+    'enlarge the disk, or find out what uses it with `raftfs cluster capacity`; see "Full disk" in the manual',
 )
-_DISK_NEARLY_FULL: Final = ProblemTemplate("warning", "disk", "free some space or enlarge the disk before it fills up")
+_DISK_NEARLY_FULL: Final = _DISK_FULL._replace(severity="warning")
+_WRITES_FAIL: Final = ProblemTemplate(
+    "critical", "disk", "give its file system more inodes or a larger quota, or see `raftfs cluster capacity`"
+)
+_UNVERIFIED_PAGES: Final = ProblemTemplate(
+    "warning",
+    "page_verification",
+    "run it on another build of Python, such as that of your distribution; its log names the cause",
+)
 _SLOW_FSYNC: Final = ProblemTemplate(
     "warning",
     "fsync",
@@ -276,6 +285,8 @@ class Diagnosis:
     cluster_id: str
     findings: tuple[HealthProblem, ...]
     probes: tuple[MemberProbe, ...]
+    usage: tuple[MemberUsage, ...] = ()
+    usage_unknown: str | None = None  # why no member's disk usage is known
 
     @property
     def witness(self) -> WitnessReport | None:
@@ -296,7 +307,14 @@ class Diagnosis:
             for view in self.probes
         ]
         findings = [asdict(finding) for finding in self.findings]
-        return {"cluster_id": self.cluster_id, "ok": not findings, "findings": findings, "members": members}
+        return {
+            "cluster_id": self.cluster_id,
+            "ok": not findings,
+            "findings": findings,
+            "members": members,
+            "usage": [one.model_dump() for one in self.usage],
+            "usage_unknown": self.usage_unknown,
+        }
 
 
 class ClusterQueries(Protocol):
@@ -314,6 +332,8 @@ class ClusterQueries(Protocol):
 
     async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
         """Return exactly this server's response to a GET request, within DOCTOR_ASK_S_MAX."""
+
+    async def disk_usage(self) -> Sequence[MemberUsage]: ...
 
     async def bindings(self) -> Sequence[Binding]: ...
 
@@ -346,8 +366,34 @@ async def diagnose_cluster(
         transient, elapsed_s = {one.about for one in found.findings} & _TRANSIENT_KINDS, time.monotonic() - start
         fetching = transient == {"chunks"} and elapsed_s < limits.DOCTOR_CHUNKS_S_MAX
         if not transient or elapsed_s >= repeat_s or not (attempts < limits.DOCTOR_LOOKS_MAX or fetching):
-            return found
+            return await _add_disk_usage(queries, found)
         await asyncio.sleep(limits.DOCTOR_LOOK_PAUSE_S)
+
+
+async def _add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosis:
+    """Add what uses the disks, and replace the general advice for a full disk with that for its largest uses."""
+    try:
+        usage = await queries.disk_usage()
+    except RaftfsError as error:
+        return replace(found, usage_unknown=explain_unknown_usage(error))
+    advice = {member.id: member.advice for member in usage if member.advice}
+    findings = []
+    for finding in found.findings:
+        if finding.do == _DISK_FULL.advice and finding.where in advice:
+            findings.append(replace(finding, do="; ".join(advice[finding.where])))
+        else:
+            findings.append(finding)
+    return replace(found, findings=tuple(findings), usage=tuple(usage))
+
+
+def explain_unknown_usage(error: RaftfsError) -> str:
+    """Return a sentence about a failed request for the disk usage."""
+    reason = error.detail
+    if isinstance(error, Forbidden):
+        reason = "it is shown only to administrators of the whole tree"
+    elif isinstance(error, NoSuchRoute):
+        reason = "the responding node or frontend runs a release before 0.3.1"
+    return f"the usage of the disks is unknown: {reason}"
 
 
 async def _diagnose_once(
@@ -848,7 +894,8 @@ def _find_disk_problems(probe: MemberProbe, report: NodeReport) -> Iterator[Heal
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
     if report.full and report.free_bytes > report.reserve_bytes + limits.ROOM_BYTES_MIN:  # inodes, or a quota
         cause = next((check.text for check in report.checks if check.name == "disk"), where)
-        yield _DISK_FULL.make_problem(probe.id, cause.removesuffix(f". {FULL_DISK_ADVICE}"))
+        without_advice = cause.rpartition(". ")[0] or cause
+        yield _WRITES_FAIL.make_problem(probe.id, without_advice)
     elif report.full:
         yield _DISK_FULL.make_problem(
             probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
@@ -864,6 +911,10 @@ def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
     yield from _find_disk_problems(probe, report)
     if report.permission_problem:
         yield _UNREADABLE_CHUNK.make_problem(probe.id, report.permission_problem)
+    if report.verifies_pages is False:
+        yield _UNVERIFIED_PAGES.make_problem(
+            probe.id, "runs without page verification, so it may serve a corrupt database page until the next scrub"
+        )
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)

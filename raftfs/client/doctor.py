@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.client.http.request import Request
+from raftfs.client.transfer_check import TransferCheck, check_transfers
 from raftfs.diagnosis import Diagnosis, HealthProblem, diagnose_cluster
 from raftfs.models import ClusterStatus
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
+from raftfs.models.monitoring import MemberUsage, UsageReport
 from raftfs.models.replication import FollowStatus
 from raftfs.models.sign_in import Binding
 from raftfs.models.validation import Model
@@ -26,6 +29,32 @@ async def diagnose(client: AsyncClient, extra: Sequence[HealthProblem] = ()) -> 
     return await diagnose_cluster(_ClientQueries(client), extra)
 
 
+async def diagnose_with_transfers(
+    client: AsyncClient, extra: Sequence[HealthProblem] = ()
+) -> tuple[Diagnosis, TransferCheck]:
+    """Like ``diagnose``, but also write data and read it back. The diagnosis includes the problems of that check."""
+    found = await diagnose(client, extra)
+    check = await check_transfers(client, found, partial(_connect_to, client, limits.DOCTOR_TRANSFER_IDLE_S_MAX))
+    findings = sorted([*found.findings, *check.problems], key=lambda finding: finding.severity)
+    return replace(found, findings=tuple(findings)), check
+
+
+async def fetch_disk_usage(client: AsyncClient, timeout_s: float | None = None) -> list[MemberUsage]:
+    """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.3.1."""
+    report = await client._fetch_json(Request("GET", "/v1/cluster/usage", timeout_s=timeout_s), UsageReport)
+    return report.members
+
+
+def _connect_to(client: AsyncClient, timeout_s: float, url: str) -> AsyncClient:
+    """Return a new client with the same credentials for exactly one server."""
+    seconds = min(timeout_s, client.options.deadline_s)
+    token = client.options.token if client._keeper is None else client._keeper.token
+    options = replace(
+        client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds, direct=False
+    )
+    return type(client).from_options(options)
+
+
 class _ClientQueries:
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
@@ -38,14 +67,11 @@ class _ClientQueries:
         return await self.get_at(url, "/v1/cluster", ClusterStatus)
 
     async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
-        client = self._client
-        seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
-        token = client.options.token if client._keeper is None else client._keeper.token
-        options = replace(
-            client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds, direct=False
-        )
-        async with type(client).from_options(options) as own:
+        async with _connect_to(self._client, limits.DOCTOR_ASK_S_MAX, url) as own:
             return await own._fetch_json(Request("GET", target), model)
+
+    async def disk_usage(self) -> Sequence[MemberUsage]:
+        return await fetch_disk_usage(self._client, limits.USAGE_WAIT_S_MAX)
 
     async def bindings(self) -> Sequence[Binding]:
         return await self._client.binding_list(timeout=limits.DOCTOR_ASK_S_MAX)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import socket
 from collections.abc import Iterator
@@ -142,6 +143,14 @@ def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, c
     browser.wait("the use", lambda: re.search("now|ago", last_use()[0]))
     browser.click(".table th a", "job")
     browser.find("#admin-views a[aria-current]", "Changes")
+
+
+def test_capacity_shows_what_uses_the_disks(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/replaced", os.urandom(3 * 1024**2), ack="all")
+    client.write("/replaced", b"")
+    log_in(browser, cluster, "capacity")
+    browser.find('[aria-label="Disk usage"] tr', "History and trash 3 MiB 3 MiB 3 MiB 3 MiB")
+    browser.find('[aria-label="Disk usage"] tr', "Unfinished uploads 0 B")
 
 
 @pytest.mark.deep

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -11,6 +12,7 @@ from signal import SIGKILL
 from typing import Any, TypeVar
 
 from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.host_resources import check_chunks
 from tests.support.http_requests import status_of
 
@@ -45,6 +47,13 @@ def run_cluster(dir: Path | None = None, nodes: int = 3, **options: Any) -> Iter
             for name in [*cluster.nodes, "frontend"]:
                 print(f"--- log of {name} (pid {cluster.pid(name)})\n{cluster.log_tail(name, _LOG_LINES)}")
             raise
+
+
+def run_raftfs(cluster: LocalCluster, *arguments: str, token: str | None = None) -> subprocess.CompletedProcess[str]:
+    """Run the ``raftfs`` command against a cluster, by default with its administrator's token."""
+    environment = raftfs_environment() | cluster.environment | ({} if token is None else {"RAFTFS_TOKEN": token})
+    command = [*raftfs_command(), *arguments]
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
 
 
 def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S_MAX) -> _Value:

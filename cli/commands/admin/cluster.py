@@ -11,7 +11,7 @@ import typer
 
 from raftfs import limits
 from raftfs.amounts import parse_whole_seconds
-from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
+from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.deadline import WaitDeadline
@@ -20,6 +20,7 @@ from raftfs_cli.commands.admin import bench, fsck, recover
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
+from raftfs_cli.terminal.disk_usage import usage_lines
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -48,14 +49,31 @@ def status() -> None:
 @app.command()
 @connection.with_client_options
 def capacity() -> None:
-    """Show the storage capacity of the cluster and how large files are distributed over its members.
+    """Show the cluster's storage capacity, what uses each member's disk, and how to free space on a nearly full one.
 
     Metadata, small files and the Raft log are stored on every member. The chunks of large files are divided into 256
     placement slots. SLOTS: number of slots assigned to the member. MISSING: data in those slots that the member has yet
-    to fetch. If the cluster has a witness, the last line says how long an outage of a data node may last.
+    to fetch. If the cluster has a witness, a line says how long an outage of a data node may last.
+
+    The table of uses requires admin:/. Data that several uses share is counted once, for the first of: files, locks,
+    history policies, snapshots, history, uploads.
     """
+    from raftfs.client.doctor import fetch_disk_usage  # imported late, like the client, to keep startup fast
+    from raftfs.diagnosis import explain_unknown_usage
+
     found = connection.run_with_client(lambda client: client.cluster_placement())
-    output.result(found, *_placement_lines(found))
+    try:
+        usage = connection.run_with_client(fetch_disk_usage)
+        unknown = None
+    except RaftfsError as error:
+        usage = []
+        unknown = explain_unknown_usage(error)
+    output.result(
+        found.model_dump() | {"usage": [one.model_dump() for one in usage], "usage_unknown": unknown},
+        *_placement_lines(found),
+        "",
+        *(usage_lines(usage) if unknown is None else [unknown]),
+    )
 
 
 @app.command()

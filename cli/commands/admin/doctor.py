@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,6 +16,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
+    from raftfs.client.transfer_check import TransferCheck
     from raftfs.diagnosis import Diagnosis, HealthProblem
 
 
@@ -30,26 +32,38 @@ def doctor(
 
     This host must be able to reach the client port of every member. Problems that may be transient are checked again
     before they are reported. On a standby cluster, it also lists what is not replicated, which counts as no problem.
+
+    If the credentials may write, it also uploads 5 MiB and downloads them from every member and endpoint, without
+    creating a file. Administrators also see what uses the fullest disk.
     """
     local = [] if config is None else _find_node_config_problems(config)
     try:
-        found, not_replicated = connection.run_with_client(lambda client: _diagnose(client, local))
+        found, transfers, not_replicated = connection.run_with_client(lambda client: _diagnose(client, local))
     except (Unavailable, DeadlineExceeded):
         for line in (line for finding in local for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)
         raise
-    lines = [*_diagnosis_lines(found), *(f"not replicated: {line}" for line in not_replicated)]
-    output.result(found.as_json() | {"not_replicated": not_replicated}, *lines)
+    output.result(
+        found.as_json()
+        | {
+            "transfers": {"served_by": transfers.served_by, "not_checked": transfers.not_checked},
+            "not_replicated": not_replicated,
+        },
+        *_diagnosis_lines(found),
+        *_transfer_lines(transfers),
+        _usage_line(found),
+        *(f"not replicated: {line}" for line in not_replicated),
+    )
     if found.findings:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Diagnosis, list[str]]:
-    from raftfs.client.doctor import diagnose
+async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Diagnosis, TransferCheck, list[str]]:
+    from raftfs.client.doctor import diagnose_with_transfers
 
-    found = await diagnose(client, local)
+    found, transfers = await diagnose_with_transfers(client, local)
     has_quorum = any(probe.status is not None and probe.status.quorum for probe in found.probes)
-    return found, await _list_not_replicated(client) if has_quorum else []
+    return found, transfers, await _list_not_replicated(client) if has_quorum else []
 
 
 async def _list_not_replicated(client: AsyncClient) -> list[str]:
@@ -97,6 +111,21 @@ def _diagnosis_lines(found: Diagnosis) -> list[str]:
         head + f"{plural(len(found.findings), 'problem')} found",
         *(line for one in found.findings for line in _finding_lines(one)),
     ]
+
+
+def _transfer_lines(check: TransferCheck) -> list[str]:
+    lines = [f"writing and reading back was not checked: {reason}" for reason in check.not_checked]
+    if check.served_by:
+        size = output.human_bytes(limits.DOCTOR_TRANSFER_BYTES)
+        lines.insert(0, f"wrote {size}, and read as much from {', '.join(check.served_by)}")
+    return lines
+
+
+def _usage_line(found: Diagnosis) -> str:
+    if found.usage_unknown is not None:
+        return found.usage_unknown
+    free_bytes = {probe.id: probe.report.free_bytes for probe in found.probes if probe.report is not None}
+    return min(found.usage, key=lambda member: free_bytes.get(member.id, math.inf)).describe()
 
 
 def _finding_lines(finding: HealthProblem) -> tuple[str, str]:

@@ -18,7 +18,7 @@ from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import ClusterStatus, Problem
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
-from raftfs.models.monitoring import HealthReport
+from raftfs.models.monitoring import HealthReport, MemberUsage
 from raftfs.models.sign_in import Binding
 from raftfs.models.validation import Model
 from raftfs.net.tls import explain
@@ -47,7 +47,8 @@ class DoctorRoute(RouteGroup):
     @operation(
         "GET /v1/cluster/doctor", "Check the health of every member, like `raftfs doctor`.",
         text="Requires the `admin` role on `/`, and works without a quorum. The responding node queries the other "
-        "members at their URLs, with your credentials. It checks transient problems again, which takes a few seconds.",
+        "members at their URLs, with your credentials. It checks transient problems again, which takes a few seconds. "
+        "Unlike the command, it does not test uploads and downloads.",
         responses={200: ResponseSpec("The problems that were found.", HealthReport)},
     )  # fmt: skip
     async def doctor(self, request: Request) -> Response:
@@ -97,6 +98,9 @@ class _NodeQueries:
             return model.model_validate_json(body)
         except ValidationError:
             raise RaftfsError(f"the response (HTTP {response.status}) is not a valid {model.__name__}") from None
+
+    async def disk_usage(self) -> Sequence[MemberUsage]:
+        return await self._service.disk_usage.collect_member_reports(limits.DOCTOR_ASK_S_MAX)
 
     async def bindings(self) -> Sequence[Binding]:
         return [Binding(**binding_json(self._service, one)) for one in self._service.reader.bindings()]

@@ -61,6 +61,7 @@ class FailingQueries:
         raise self._error
 
     get_at = bindings = diverged_standbys = lifecycles = buckets = history_policies = standby_paths = _fail
+    disk_usage = _fail
 
 
 @pytest.mark.parametrize(

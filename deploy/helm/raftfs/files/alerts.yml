@@ -259,8 +259,8 @@ groups:
           summary: The disk of node {{ $labels.instance }} is full
           description: >-
             Only the reserved space is left, so the node accepts no new data. If a majority of the members are full,
-            writes are rejected. Delete unneeded files or enlarge the disk. See "Full disk" on the Troubleshooting page
-            of the manual.
+            writes are rejected. Enlarge the disk, or run `raftfs cluster capacity`, which shows what uses it and how to
+            free space. See "Full disk" on the Troubleshooting page of the manual.
 
       - alert: RaftfsDiskNearlyFull
         expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.10 unless on (cluster, instance) raftfs_is_witness == 1
@@ -268,7 +268,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its disk space free
-          description: Delete unneeded files or enlarge the disk before it fills up.
+          description: >-
+            Enlarge the disk before it fills up, or run `raftfs cluster capacity`, which shows what uses it and how to
+            free space.
 
       # These four rules use the witness's own view, and replace the two above for its disk.
       - alert: RaftfsWitnessDiskFull
@@ -278,8 +280,8 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} has lost its fault tolerance, because the disk of its witness is full
           description: >-
-            All writes stop while a data node is down. Enlarge the witness's disk, or delete small files and shorten the
-            history retention.
+            All writes stop while a data node is down. Enlarge the witness's disk, or run `raftfs cluster capacity`,
+            which shows what uses it and how to free space.
 
       - alert: RaftfsWitnessFillingUp
         expr: >-

@@ -6,6 +6,7 @@ import {make} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatBytes, formatSeconds} from "../common/format.js";
 import {notify} from "../common/notifications.js";
+import {loadDiskUsage} from "./disk_usage.js";
 import {fetchNow, figures, LivePage, note, panel, table} from "./live_page.js";
 
 const PLACEMENT_URL = "v1/cluster/placement";
@@ -61,13 +62,14 @@ async function askToChange(action, {id, leaving}) {
 }
 
 export const capacityPage = new LivePage("Capacity", async () => {
-  const [placement, status] = await Promise.all([fetchNow(PLACEMENT_URL), fetchNow("v1/cluster")]);
+  const [placement, status, usage] = await Promise.all([fetchNow(PLACEMENT_URL), fetchNow("v1/cluster"), loadDiskUsage()]);
   return [
     panel("Capacity", null,
       figures(["Used by large files", formatBytes(placement.used_bytes)], ["Capacity", bytesOrUnknown(placement.capacity_bytes)],
         ...placement.copies ? [["With one more member", bytesOrUnknown(placement.with_one_more_bytes)]] : [], // a full replica adds none
         ["Replication factor", describeCopies(placement.copies)]),
       note("These sizes count each file once, without its replicas. Metadata and files of up to 32 KiB are on every member.")),
+    usage,
     ...status.witness ? [panel("Witness", null, figures(["Member", status.witness.id], ...witnessFigures(status.witness)),
       note("While a data node is down, the witness stores the second replica of new large files. The time assumes the write rate of the last hour."))] : [],
     panel("Members", null, table(["Member", "State", "Disk", "Large files", "To replicate"], status.members.map(member => memberRow(member, status, placement))),

@@ -3,13 +3,10 @@
 import {emptyState} from "../common/empty_state.js";
 import {make} from "../common/dom.js";
 import {formatTime} from "../common/format.js";
-import {fetchNow, LivePage, note, panel} from "./live_page.js";
+import {fetchNow, LivePage, note, panel, withCode} from "./live_page.js";
 
 const CHECK_INTERVAL_MS = 30_000;
 const CHECK_TIMEOUT_S = 20; // the node repeats its checks for half of this time, and each can wait for a frozen member
-
-/** Convert the `commands` in a text to code elements. */
-const withCode = text => text.split("`").map((part, i) => i % 2 ? make("code", {}, part) : part);
 
 const findingRow = finding => make("li", {},
   make("b", {class: finding.severity === "critical" ? "bad" : "warn"}, finding.severity === "critical" ? "Critical" : "Warning"),
@@ -21,5 +18,6 @@ export const healthPage = new LivePage("Health", async () => {
   return panel("Health", make("button", {onclick: healthPage.open}, "Check again"),
     findings.length ? make("ul", {class: "findings"}, findings.map(findingRow))
       : emptyState("done", "No problems found", "All members respond, and all checks have passed."),
-    note(`Checked by ${node} at ${formatTime(Date.now())}, with the checks of `, make("code", {}, "raftfs doctor"), "."));
+    note(`Checked by ${node} at ${formatTime(Date.now())}, with the checks of `, make("code", {}, "raftfs doctor"),
+      ". Only the command also tests uploads and downloads."));
 }, {waiting: "Checking all members…", intervalMs: CHECK_INTERVAL_MS});

@@ -21,6 +21,9 @@ export const panel = (title, button, ...content) => make("section", {class: "pan
 
 export const note = (...text) => make("p", {class: "note soft"}, ...text);
 
+/** Convert the `commands` in a text to code elements. */
+export const withCode = text => text.split("`").map((part, i) => i % 2 ? make("code", {}, part) : part);
+
 /** Create a list of [name, value] pairs. */
 export const figures = (...pairs) => make("dl", {class: "figures"},
   pairs.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, value))));

@@ -1,0 +1,110 @@
+"""``raftfs uploads``: list and abort unfinished uploads."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from raftfs import amounts
+from raftfs.errors import UpgradeUnfinished
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import parsing_option
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.client.unfinished_uploads import UnfinishedUpload
+
+_HEADINGS: Final = ("SIZE", "IDLE", "EXPIRES", "TYPE", "PATH")
+
+app = typer.Typer(help="List and abort unfinished uploads.")
+
+
+@app.command("list")
+@connection.with_client_options
+def list_uploads(
+    path: Annotated[str, store_paths.path_argument(help="List the uploads to this path or below it.")] = "/",
+) -> None:
+    """List the unfinished uploads of all clients, largest first, including S3 multipart uploads.
+
+    SIZE: the data received so far. IDLE: the time since the upload last received data.
+    """
+    found = connection.run_with_client(lambda client: _list(client, path))
+    output.result({"uploads": list(map(_as_json, found))}, *_table(found) or [f"no unfinished uploads below {path}"])
+
+
+@app.command()
+@connection.with_client_options
+def abort(
+    idle: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION",
+            help="Abort the uploads that have received no data for this long, such as 1h. 0 also aborts running ones.",
+        ),
+    ],
+    path: Annotated[str, store_paths.path_argument(help="Abort only uploads to this path or below it.")] = "/",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="List the uploads, but abort nothing.")] = False,
+) -> None:
+    """Abort unfinished uploads, so that they cannot be resumed. No file is changed. Also works on full disks.
+
+    Their space is freed by garbage collection, after about 10 minutes.
+    """
+    if not path:  # an unset shell variable must not select all uploads
+        raise typer.BadParameter("the path must not be empty; for all uploads, use /")
+    with parsing_option("--idle"):
+        idle_s = 0 if idle == "0" else amounts.parse_duration(idle)
+
+    async def work(client: AsyncClient) -> tuple[list[UnfinishedUpload], int]:
+        from raftfs.client.unfinished_uploads import abort_uploads  # imported late to keep startup fast
+
+        found = await _list(client, path)
+        chosen = _select_idle(found, idle_s)
+        if not dry_run:
+            await abort_uploads(client, chosen)
+        return chosen, len(found) - len(chosen)
+
+    chosen, kept = connection.run_with_client(work)
+    size = output.human_bytes(sum(upload.bytes for upload in chosen))
+    summary = f"{'would abort' if dry_run else 'aborted'} {plural(len(chosen), 'upload')} ({size})"
+    if kept:
+        summary += f"; kept {kept} that received data in the last {idle}, and need a shorter --idle"
+    output.result({"aborted": list(map(_as_json, chosen)), "kept": kept, "dry_run": dry_run}, *_table(chosen), summary)
+
+
+async def _list(client: AsyncClient, path: str) -> list[UnfinishedUpload]:
+    from raftfs.client import unfinished_uploads  # imported late to keep startup fast
+
+    return await unfinished_uploads.list_uploads(client, path)
+
+
+def _select_idle(uploads: list[UnfinishedUpload], idle_s: float) -> list[UnfinishedUpload]:
+    if idle_s and any(upload.idle_s is None for upload in uploads):
+        raise UpgradeUnfinished(
+            "nothing was aborted, because a node before release 0.3.1 does not report how long uploads have been idle: "
+            "upgrade all nodes, or pass --idle 0, which also aborts running uploads",
+            outcome="not_applied",
+        )
+    return [upload for upload in uploads if (upload.idle_s or 0) >= idle_s]
+
+
+def _as_json(upload: UnfinishedUpload) -> dict[str, Any]:
+    """The names are omitted, because they let a client write to the upload."""
+    return {name: getattr(upload, name) for name in ("path", "bytes", "idle_s", "expires_ms", "is_multipart")}
+
+
+def _table(uploads: list[UnfinishedUpload]) -> list[str]:
+    rows = [
+        (
+            output.human_bytes(upload.bytes),
+            "-" if upload.idle_s is None else timedelta(seconds=upload.idle_s),
+            output.local_time(upload.expires_ms),
+            "multipart" if upload.is_multipart else "single",
+            upload.path,
+        )
+        for upload in uploads
+    ]
+    return output.format_table(_HEADINGS, rows, right=[0, 1])

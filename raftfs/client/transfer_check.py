@@ -1,0 +1,252 @@
+"""The check of ``raftfs doctor`` that writes several MiB, and downloads them from every member and frontend.
+
+The data is an upload that is never committed. It takes the same route as a file in both directions, but is not part of
+the tree, so the history, watchers, backups, standbys, quotas and object lock never see it. Nodes before release 0.3.1
+cannot serve an upload. They are asked for an existing file, or else for a temporary one that is erased afterwards.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+from raftfs import errors, limits, paths, permissions
+from raftfs.client.http.body import BytesBody
+from raftfs.client.http.encoding import file_url_path
+from raftfs.client.http.private_uploads import PrivateUploads
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
+from raftfs.client.http.resume import ResumableUpload
+from raftfs.compatibility.formats import Since
+from raftfs.diagnosis import Diagnosis, HealthProblem, ProblemTemplate
+from raftfs.models import Grant
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, read_next_body_bytes
+from raftfs.wording import human_bytes
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+
+_SIZE: Final = human_bytes(limits.DOCTOR_TRANSFER_BYTES)
+_NO_FAULTS: Final = (
+    errors.Forbidden,
+    errors.NotFound,
+    errors.NotADirectory,
+    errors.Overloaded,
+    errors.QuotaExceeded,
+    errors.RangeNotSatisfiable,
+    errors.StorageFull,
+    errors.TooManyRequests,
+)
+"""Errors that prevent the check without showing that transfers are broken."""
+
+_CANNOT_STORE: Final = ProblemTemplate(
+    "critical", "upload", "read the leader's log, and check the limits of any proxy in front of the cluster"
+)
+_CANNOT_SERVE: Final = ProblemTemplate(
+    "critical",
+    "download",
+    "read its log, and check any proxy in front of it; a frontend also fails if the node that it reads from does",
+)
+
+
+class _NotChecked(Exception):
+    """The check cannot be made, for the reason in the message."""
+
+
+@dataclass
+class TransferCheck:
+    """The result, which is filled in as the check proceeds."""
+
+    served_by: list[str] = field(default_factory=list)  # member IDs, and the URLs of other endpoints
+    not_checked: list[str] = field(default_factory=list)  # the reasons why the check, or a part of it, was not made
+    problems: list[HealthProblem] = field(default_factory=list)
+
+
+async def check_transfers(
+    client: AsyncClient, diagnosis: Diagnosis, connect: Callable[[str], AsyncClient]
+) -> TransferCheck:
+    """Run the check, unless it could harm the cluster. ``connect`` returns a new client for exactly one server."""
+    checker = _Checker(client, diagnosis, connect)
+    result = checker.result
+    try:
+        async with asyncio.timeout(limits.DOCTOR_TRANSFER_S_MAX):
+            await checker.run()
+    except TimeoutError:
+        result.not_checked.append(f"the transfers took longer than {limits.DOCTOR_TRANSFER_S_MAX:g} s")
+    except (_NotChecked, *_NO_FAULTS) as reason:
+        result.not_checked.append(str(reason))
+    except errors.RaftfsError as error:
+        result.problems.append(_CANNOT_STORE.make_problem("cluster", f"cannot store {_SIZE}: {error.detail}"))
+    result.served_by.sort()
+    result.problems.sort(key=lambda problem: problem.where)
+    return result
+
+
+class _Checker:
+    def __init__(self, client: AsyncClient, diagnosis: Diagnosis, connect: Callable[[str], AsyncClient]) -> None:
+        self._client = client
+        self._diagnosis = diagnosis
+        self._connect = connect
+        self._data = os.urandom(limits.DOCTOR_TRANSFER_BYTES)  # cannot be deduplicated or compressed
+        self.result = TransferCheck()
+
+    async def run(self) -> None:
+        _require_safe_to_write(self._diagnosis)
+        grants = (await self._client.whoami()).grants
+        directory = _find_writable_directory(grants)
+        path = paths.join(directory, f".raftfs-doctor-{secrets.token_hex(8)}")
+        async with self._uncommitted_upload(path) as name:
+            request = Request("GET", file_url_path(path), query={"upload": name})
+            older = await self._download_from_all(self._list_servers(), request, self._data)
+        if older:
+            await self._check_older_servers(older, path, grants)
+
+    def _list_servers(self) -> dict[str, str]:
+        """Return the URL of each server that should be able to serve a read, by the name under which it is reported."""
+        probes = self._diagnosis.probes
+        servers = {probe.id: probe.url for probe in probes if probe.status is not None and probe.status.quorum}
+        member_urls = {probe.url.rstrip("/") for probe in probes}
+        servers |= {url: url for url in self._client.options.endpoints if url.rstrip("/") not in member_urls}
+        for finding in self._diagnosis.findings:
+            if finding.about in ("endpoint", "lag", "learner", "rejoining"):
+                servers.pop(finding.where, None)
+        return servers
+
+    @asynccontextmanager
+    async def _uncommitted_upload(self, path: str) -> AsyncIterator[str]:
+        """Store the data as a private upload, which the leader aborts even if this process is killed."""
+        async with PrivateUploads(self._client._transport) as uploads:
+            upload = ResumableUpload()
+            upload.name = uploads.add()
+            request = Request(
+                "PUT",
+                "/v1/uploads",
+                frozenset({204}),
+                {"path": path},
+                body=BytesBody(self._data),
+                mutation=True,
+                is_transfer=True,
+                upload=upload,
+            )
+            await self._client._transport.send(request, read_response)
+            yield upload.name
+            if (deletion := uploads.discard()) is not None:
+                await deletion
+
+    async def _download_from_all(
+        self, servers: Mapping[str, str], request: Request, expected: bytes | None
+    ) -> dict[str, str]:
+        """Record each server's outcome, and return the servers that do not know the request."""
+        older = {}
+
+        async def check(name: str, url: str) -> None:
+            try:
+                async with self._connect(url) as client:
+                    await _download(client, replace(request, is_transfer=True), expected)
+            except _NO_FAULTS as error:
+                self.result.not_checked.append(f"{name}: {error.detail}")
+            except errors.RaftfsError as error:
+                if isinstance(error, errors.InvalidRequest) and "upload" in request.query:
+                    older[name] = url
+                else:
+                    what = f"cannot serve large files: {error.detail}"
+                    self.result.problems.append(_CANNOT_SERVE.make_problem(name, what))
+            else:
+                self.result.served_by.append(name)
+
+        await asyncio.gather(*(check(name, url) for name, url in servers.items()))
+        return older
+
+    # Nodes before release 0.3.1
+
+    async def _check_older_servers(self, servers: Mapping[str, str], path: str, grants: Sequence[Grant]) -> None:
+        directory = paths.split(path)[0]
+        if (existing := await self._find_large_file(directory)) is not None:
+            headers = {"Range": f"bytes=0-{limits.DOCTOR_TRANSFER_BYTES - 1}"}
+            request = Request("GET", file_url_path(existing), frozenset({200, 206}), headers=headers)
+            await self._download_from_all(servers, request, None)
+            return
+        if not await self._can_erase(path, grants):
+            raise _NotChecked(
+                f"{', '.join(sorted(servers))}: a release before 0.3.1 needs a large file to serve, but none was found "
+                f"in {directory}, and a temporary one could not be erased there"
+            )
+        try:
+            await self._client.write(path, self._data)
+            await self._download_from_all(servers, Request("GET", file_url_path(path)), self._data)
+        finally:
+            await self._erase(path)
+
+    async def _find_large_file(self, directory: str) -> str | None:
+        with suppress(errors.Forbidden):
+            page = await self._client.list_page(directory, recursive=True, limit=limits.PAGE_ENTRIES_MAX)
+            large = (one for one in page.entries if one.type == "file" and one.size >= limits.DOCTOR_TRANSFER_BYTES)
+            return next((one.path for one in large), None)
+        return None
+
+    async def _can_erase(self, path: str, grants: Sequence[Grant]) -> bool:
+        formats = [probe.status.format or 0 for probe in self._diagnosis.probes if probe.status is not None]
+        if max(formats) < Since.OBJECT_LOCK or not permissions.allows(grants, "delete,delete-versions", path):
+            return False
+        return await self._client.object_lock_config(paths.split(path)[0]) is None
+
+    async def _erase(self, path: str) -> None:
+        """Delete the only version permanently, which leaves nothing in the trash."""
+        try:
+            with suppress(errors.NotFound):
+                entry = await self._client.stat(path)
+                await self._client.forget(path, entry.revision)
+        except errors.RaftfsError as error:
+            what = f"the temporary file {path} may be left over: {error.detail}"
+            self.result.problems.append(HealthProblem("warning", "unchecked", "cluster", what, "delete it"))
+
+
+def _require_safe_to_write(diagnosis: Diagnosis) -> None:
+    """The data stays on the disks until it is collected, so frequent checks must stop before they fill one."""
+    for probe in diagnosis.probes:
+        report = probe.report
+        if report is not None and (
+            report.full or report.free_bytes - report.reserve_bytes < limits.DOCTOR_TRANSFER_FREE_BYTES_MIN
+        ):
+            raise _NotChecked(f"the disk of {probe.id} has too little free space")
+    if any(finding.severity == "critical" and finding.about != "config" for finding in diagnosis.findings):
+        raise _NotChecked("the cluster has critical problems")
+
+
+def _find_writable_directory(grants: Sequence[Grant]) -> str:
+    for prefix in sorted(grant.prefix for grant in grants):
+        if permissions.allows(grants, "get,put", prefix, is_directory=True):
+            return prefix
+    raise _NotChecked("these credentials may not both write and read in any directory")
+
+
+async def _download(client: AsyncClient, request: Request, expected: bytes | None) -> None:
+    """Read a whole response without resuming it, which would hide a server that breaks off every large one."""
+    for attempts_left in reversed(range(limits.DOCTOR_LOOKS_MAX)):
+        response = await client._transport.send(request, _return_response)
+        body = bytearray()
+        try:
+            while len(body) <= limits.DOCTOR_TRANSFER_BYTES:
+                async with asyncio.timeout(client.options.attempt_s):
+                    piece = await read_next_body_bytes(response)
+                if not piece:
+                    break
+                body += piece
+        except ATTEMPT_ERRORS:
+            if attempts_left:
+                continue
+            raise errors.Unavailable(f"the download broke off after {len(body)} bytes") from None
+        finally:
+            response.close()
+        if expected is not None and body != expected:
+            raise errors.BadAnswer(f"it returned {len(body)} bytes that differ from the {len(expected)} bytes written")
+        return
+
+
+async def _return_response(response: NodeResponse) -> NodeResponse:
+    return response

@@ -1,0 +1,144 @@
+"""``raftfs doctor`` writes and reads back large data without leaving a trace, and names the servers that fail."""
+
+from __future__ import annotations
+
+import json
+import os
+import ssl
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from http.client import HTTPSConnection
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+
+from raftfs.testing import LocalCluster
+from tests.cli.commands.admin.test_doctor import findings_about
+from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
+from tests.support.host_resources import MIB, count_open_uploads
+from tests.support.releases import extract_release
+
+pytestmark = pytest.mark.cluster
+
+WITHOUT_LARGE_RESPONSES = """
+import socket
+socket.IPPROTO_TCP = type("Level", (), {"__index__": lambda self: fail_in_response()})()
+def fail_in_response():
+    import sys
+    if sys._getframe(2).f_code.co_name == "limit_unsent_bytes":
+        raise AttributeError("this Python lacks a socket option")
+    return 6
+"""
+WITHOUT_SQLITE_SYMBOLS = """
+import _sqlite3, sqlite3, sys
+_sqlite3.__file__ = "/nonexistent"
+sys.implementation.name = "otherpython"
+"""
+WITHOUT_SOCKET_OPTION = """
+import socket
+del socket.TCP_NOTSENT_LOWAT
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with run_cluster(auth=True, tls=True, **NO_ELECTIONS) as cluster:
+        yield cluster
+
+
+def doctor(cluster: LocalCluster, token: str | None = None) -> dict[str, Any]:
+    done = run_raftfs(cluster, "doctor", "--json", token=token)
+    report: dict[str, Any] = json.loads(done.stdout)
+    assert (done.returncode == 0) == report["ok"]
+    return report
+
+
+def restart(cluster: LocalCluster, name: str, setup: str, launcher: Sequence[str] = ()) -> None:
+    """Run a server on a Python that ``setup`` has made unusual."""
+    code = f"{setup}\nimport runpy\nrunpy.run_module('raftfs_cli', run_name='__main__', alter_sys=True)"
+    cluster.stop(name)
+    cluster.start(name, program=[*launcher, sys.executable, "-P", "-c", code])
+
+
+def test_check_changes_nothing_even_under_object_lock_and_a_quota(cluster: LocalCluster) -> None:
+    with cluster.client() as fs:
+        fs.mkdir("/team")
+        fs.set_object_lock_config("/team", mode="compliance", days=1)
+        fs.set_quota("/team", bytes_max=1)
+        limited = fs.token_create("limited", ["reader:/a", "writer:/team"])
+        revision = fs.revision()
+        reports = [doctor(cluster), doctor(cluster, limited)]
+        assert fs.revision() == revision
+    for report in reports:
+        assert report["transfers"] == {"served_by": [cluster.url, "n1", "n2", "n3"], "not_checked": []}
+        assert all(member["node"]["verifies_pages"] for member in report["members"])
+    assert count_open_uploads(cluster.data_dir(cluster.leader())) == 0
+    assert [len(report["usage"]) for report in reports] == [3, 0]
+
+
+def test_reader_is_told_that_nothing_was_written(cluster: LocalCluster) -> None:
+    with cluster.client() as fs:
+        token = fs.token_create("reader", ["reader:/"])
+    shown = run_raftfs(cluster, "doctor", token=token).stdout
+    assert "writing and reading back was not checked: these credentials may not" in shown
+
+
+def test_upload_is_readable_only_by_a_client_that_could_commit_and_read_it(cluster: LocalCluster) -> None:
+    name = "n" * 32
+    with cluster.client() as fs:
+        grants = ["writer:/team", "reader:/", "put:/", "writer:/other"]
+        tokens = [fs.token_create(f"client-{number}", [grant]) for number, grant in enumerate(grants)]
+
+    def request(method: str, target: str, token: str, body: bytes | None = None) -> tuple[int, bytes]:
+        with closing(HTTPSConnection(urlsplit(cluster.url).netloc, context=context)) as connection:
+            connection.request(method, target, body, {"Authorization": f"Bearer {token}"})
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    context = ssl.create_default_context(cafile=cluster.ca)
+    assert request("PUT", f"/v1/uploads?path=/team/f&upload={name}", tokens[0], b"secret")[0] == 204
+    assert request("GET", f"/v1/files/team/f?upload={name}", tokens[0]) == (200, b"secret")
+    assert [request("GET", f"/v1/files/team/f?upload={name}", token)[0] for token in tokens[1:]] == [403, 403, 403]
+    assert request("GET", f"/v1/files/other/f?upload={name}", tokens[3])[0] == 404
+    abort = ("uploads", "abort", "--idle", "1s")
+    assert run_raftfs(cluster, *abort, token=tokens[3]).returncode != 0
+    wait_until("the upload to be idle", lambda: "aborted 1 upload" in run_raftfs(cluster, *abort).stdout)
+
+
+def test_servers_on_an_unusual_python_are_named(cluster: LocalCluster) -> None:
+    broken, unverified = (name for name in cluster.nodes if name != cluster.leader())
+    restart(cluster, broken, WITHOUT_LARGE_RESPONSES)
+    restart(cluster, unverified, WITHOUT_SQLITE_SYMBOLS)
+    report = doctor(cluster)
+    assert {one["where"] for one in findings_about(report, "download")} - {cluster.url} == {broken}
+    assert [one["where"] for one in findings_about(report, "page_verification")] == [unverified]
+    assert not report["ok"]
+    assert count_open_uploads(cluster.data_dir(cluster.leader())) == 0
+
+
+@pytest.mark.deep
+def test_older_servers_are_checked_with_a_file(tmp_path: Path) -> None:
+    launcher = ["env", f"PYTHONPATH={extract_release(6, tmp_path / 'release').folder}"]
+    with run_cluster(**NO_ELECTIONS) as cluster, cluster.client() as fs:
+        restart(cluster, "n1", WITHOUT_SOCKET_OPTION, launcher)
+        restart(cluster, "n2", "", launcher)
+        wait_caught_up(cluster)
+        report = doctor(cluster)
+        assert {one["where"] for one in findings_about(report, "download")} - {cluster.url} == {"n1"}
+        assert {"n2", "n3"} <= {*report["transfers"]["served_by"]}
+        assert (list(fs.list("/")), fs.removed("/").versions) == ([], [])
+        shown = run_raftfs(cluster, "-e", cluster.url_of("n3"), "cluster", "capacity").stdout
+        assert "the usage of the disk of n1 is unknown" in shown
+        assert "unfinished uploads" in shown
+        assert "before 0.3.1" in run_raftfs(cluster, "-e", cluster.url_of("n2"), "cluster", "capacity").stdout
+
+        fs.write("/large", os.urandom(6 * MIB))
+        restart(cluster, "n1", "", launcher)
+        restart(cluster, "frontend", WITHOUT_SOCKET_OPTION, launcher)
+        wait_caught_up(cluster)
+        revision = fs.revision()
+        assert [one["where"] for one in findings_about(doctor(cluster), "download")] == [cluster.url]
+        assert fs.revision() == revision
