@@ -22,7 +22,7 @@ from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.private_uploads import PrivateUploads, delete_upload, discard_uploads
+from raftfs.client.http.private_uploads import PrivateUploads, delete_upload, discard_uploads, send_staging_request
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import (
     parse_entry,
@@ -407,7 +407,7 @@ class GatewayClient(AsyncClient):
         }
         request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
         try:
-            await self._transport.send(request, read_response)
+            await send_staging_request(self._transport, request)
         except InvalidRequest:  # an older server rejects "source"; any other error will recur below
             async with aclosing(self.read_file_part(source)) as pieces:
                 await self.stage_upload(name, path, pieces, source.length)

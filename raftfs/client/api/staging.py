@@ -8,12 +8,11 @@ from typing import Final, Self
 from raftfs import limits
 from raftfs.client.api import transfer
 from raftfs.client.http.body import BytesBody, SeekableBody
-from raftfs.client.http.private_uploads import PrivateUploads
+from raftfs.client.http.private_uploads import PrivateUploads, send_staging_request
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
-from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable, UnknownOutcome
+from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable
 from raftfs.net.tokens import part_name
 from raftfs.net.upload_names import Owner
 
@@ -79,7 +78,7 @@ class ContentStager:
         request = Request(
             "PUT", "/v1/uploads", _NO_CONTENT, {"path": path}, {}, body, mutation=True, is_transfer=True, upload=upload
         )
-        await self._send_upload_request(request)
+        await send_staging_request(self._transport, request)
         return upload.name
 
     async def _send_batch(self, batch: _UploadBatch) -> None:
@@ -89,7 +88,7 @@ class ContentStager:
             body = BytesBody(b"".join(data for _, data in batch.contents))
             request = Request("PUT", "/v1/uploads", _NO_CONTENT, query, {}, body, mutation=True, is_transfer=True)
             try:
-                return await self._send_upload_request(request)
+                return await send_staging_request(self._transport, request)
             except InvalidRequest:  # an older server rejects "sizes"; any other error will recur below
                 self._supports_batches = False
 
@@ -98,14 +97,6 @@ class ContentStager:
             await self._send_unbatched(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
 
         await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-
-    async def _send_upload_request(self, request: Request) -> None:
-        try:
-            await self._transport.send(request, read_response)
-        except UnknownOutcome as error:
-            raise Unavailable(
-                f"nothing was changed, because the upload did not complete: {error.detail}", outcome="not_applied"
-            ) from error
 
 
 def _is_rejection(error: BaseException | None) -> bool:

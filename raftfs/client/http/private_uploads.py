@@ -18,7 +18,7 @@ from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
-from raftfs.errors import NotFound, RaftfsError
+from raftfs.errors import NotFound, RaftfsError, StorageFull, Unavailable, UnknownOutcome
 from raftfs.net.upload_names import Owner
 
 _log = logging.getLogger(__name__)
@@ -94,6 +94,17 @@ class PrivateUploads:
         self._names = list(names)
         if not names:
             self._renewer.stop()
+
+
+async def send_staging_request(transport: Transport, request: Request) -> None:
+    """Send data to an upload. That changes no file, so the error never has an unknown outcome."""
+    try:
+        await transport.send(request, read_response)
+    except UnknownOutcome as error:
+        if isinstance(error.__cause__, StorageFull):
+            raise error.__cause__ from None
+        detail = f"nothing was changed, because the upload did not complete: {error.detail}"
+        raise Unavailable(detail, outcome="not_applied") from error
 
 
 def discard_uploads(transport: Transport, names: Sequence[str]) -> asyncio.Task[None]:

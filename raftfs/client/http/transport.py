@@ -179,7 +179,8 @@ class Transport:
             can_replay = request.body is None or request.body.can_replay
             repeatable = can_replay and not retries.is_exhausted and delay_s < deadline.left_s(loop.time())
             if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
-                raise retries.final_error(last) from last.__cause__
+                final = retries.final_error(last)
+                raise final from last.__cause__ or (None if final is last.error else last.error)
             failover.record_failure(endpoint, failed_urls)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)

@@ -14,8 +14,8 @@ from functools import partial
 from typing import Final
 
 from raftfs.client.http.body import SeekableBody, StreamBody
+from raftfs.client.http.private_uploads import send_staging_request
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.errors import InvalidRequest, Unavailable
@@ -124,7 +124,7 @@ async def relay_upload(
             upload = ResumableUpload.unstarted(name)
             upload.offset = body.size
             await body.start_next_part()
-            await transport.send(replace(request, body=body, upload=upload), read_response)
+            await send_staging_request(transport, replace(request, body=body, upload=upload))
         await body.finish()
 
 
@@ -134,4 +134,4 @@ async def _relay_stream(transport: Transport, request: Request, pieces: AsyncIte
         await spool.receive_sample(partial(next_piece, pieces), SLOW_CLIENT_BLOCK_BYTES)
         replay_bytes_max = SLOW_CLIENT_BLOCK_BYTES if spool.is_spilling else BUFFERED_BODY_BYTES_MAX
         body = StreamBody(spool.drain_before(pieces), size, replay_bytes_max)
-        await transport.send(replace(request, body=body), read_response)
+        await send_staging_request(transport, replace(request, body=body))

@@ -166,6 +166,14 @@ async def test_staged_data_is_not_resent_after_a_lost_response(scripted: Scripte
     assert (again.body, URL(again.target).query["offset"]) == (b"", str(len(data)))
 
 
+async def test_full_disk_is_reported_as_such_even_if_an_earlier_response_was_lost(scripted: ScriptedServer) -> None:
+    scripted.play(drop, problem(507, "storage_full", "not_applied"))
+    async with AsyncClient(scripted.url, direct=False) as client:
+        with pytest.raises(errors.StorageFull):
+            await client.compose("/f", [bytes(limits.PATCH_BYTES_MAX + 1)])
+    assert scripted.seen[-1].method == "DELETE"
+
+
 async def test_transaction_is_not_applied_if_staging_fails(scripted: ScriptedServer) -> None:
     scripted.play(drop)
     async with AsyncClient(scripted.url, direct=False, deadline_s=0.2) as client:
