@@ -14,6 +14,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits, paths
+from raftfs.client.api.staging import copy_to_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.download import Download, open_download_with_entry
@@ -22,7 +23,7 @@ from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.private_uploads import PrivateUploads, delete_upload, discard_uploads, send_staging_request
+from raftfs.client.http.private_uploads import PrivateUploads, delete_upload, discard_uploads
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import (
     parse_entry,
@@ -396,18 +397,8 @@ class GatewayClient(AsyncClient):
     async def stage_copy(self, name: str, path: StorePath, source: FilePart) -> None:
         """Store a range of a file version as the upload ``name``, which keeps the data even if the version is deleted.
         Raises Pruned or Conflict if that has happened already."""
-        query = {
-            "upload": name,
-            "path": paths.normalize(path),
-            "source": str(source.path),
-            "source_revision": str(source.revision),
-            "source_version": str(source.version),
-            "source_offset": str(source.offset),
-            "source_length": str(source.length),
-        }
-        request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
         try:
-            await send_staging_request(self._transport, request)
+            await copy_to_upload(self._transport, name, paths.normalize(path), source)
         except InvalidRequest:  # an older server rejects "source"; any other error will recur below
             async with aclosing(self.read_file_part(source)) as pieces:
                 await self.stage_upload(name, path, pieces, source.length)

@@ -11,8 +11,9 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
+from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.staging import ContentStager
+from raftfs.client.api.staging import ContentStager, copy_to_upload
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.body import BufferBody
 from raftfs.client.http.download import Download, open_download_with_entry
@@ -26,6 +27,7 @@ from raftfs.errors import (
     BadAnswer,
     Conflict,
     DeadlineExceeded,
+    InvalidRequest,
     IsADirectory,
     NotADirectory,
     NotFound,
@@ -272,6 +274,17 @@ class MountClient(AsyncClient):
             name = await stager.send(path, BufferBody(data))
             await stager.flush_last_batch()
         return group.add(name)
+
+    async def hold_slice(self, path: str, source: Slice, group: PrivateUploads) -> Held | Slice:
+        """Return a part for the file at ``path`` that keeps a slice's data even if its source is deleted, and add its
+        upload to ``group``. An older server cannot do that, so the slice itself is returned."""
+        try:
+            async with PrivateUploads(self._transport, group.owner) as pending:
+                name = pending.add()
+                await copy_to_upload(self._transport, name, path, to_file_part(source))
+        except InvalidRequest:
+            return source
+        return Held(group.add(name))
 
     async def prepare_append(
         self,

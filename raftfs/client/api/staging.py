@@ -13,6 +13,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable
+from raftfs.models.transactions import FilePart
 from raftfs.net.tokens import part_name
 from raftfs.net.upload_names import Owner
 
@@ -97,6 +98,16 @@ class ContentStager:
             await self._send_unbatched(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
 
         await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+
+
+async def copy_to_upload(transport: Transport, name: str, path: str, source: FilePart) -> None:
+    """Make the upload ``name`` hold a range of a file version, without transferring it. Raises Pruned or Conflict if
+    that version is gone, and InvalidRequest if the server's release is older."""
+    fields = source.model_dump(include={"revision", "version", "offset", "length"}, exclude_none=True)
+    query = {"upload": name, "path": path, "source": str(source.path)}
+    query |= {f"source_{field}": str(value) for field, value in fields.items()}
+    request = Request("PUT", "/v1/uploads", _NO_CONTENT, query, mutation=True, is_transfer=True)
+    await send_staging_request(transport, request)
 
 
 def _is_rejection(error: BaseException | None) -> bool:

@@ -308,12 +308,19 @@ class FileContent:
 
     async def insert_remote(self, start: int, length: int, part: Slice) -> None:
         """Fill a range with a slice of a stored file, without transferring the data. Raise FuseError (EOPNOTSUPP) if
-        this file was unlinked, or if its last save has an unknown outcome; the kernel then copies the data itself."""
+        this file was unlinked, its last save has an unknown outcome, or the source has changed; the kernel then copies
+        the data itself."""
         async with self._lock:
             if self._tree.path(self._node) is None or self._uncertain_save_base is not None:
                 raise FuseError(errno.EOPNOTSUPP)
             await self._save_if_range_not_editable(start, start + length)
-            self._dirty.insert_remote_extent(start, length, part)
+            if (path := self._tree.path(self._node)) is None:
+                raise FuseError(errno.EOPNOTSUPP)
+            try:
+                held = await self._store.hold_slice(path, part, self._staged)
+            except (Pruned, Conflict, NotFound):
+                raise FuseError(errno.EOPNOTSUPP) from None
+            self._dirty.insert_remote_extent(start, length, held)
             self._touch()
 
     async def resize(self, size: int, *, only_grow: bool = False) -> None:

@@ -156,3 +156,14 @@ def test_parts_that_were_uploaded_and_then_truncated_are_discarded(place: Shared
             file.write(os.urandom(4 * _MIB))
         file.truncate(0)
     wait_until("the deletion of the uploads", lambda: not count_uploads(), 60)
+
+
+def test_copied_range_is_saved_even_if_its_source_is_erased_first(place: SharedDirectory) -> None:
+    data = os.urandom(5 * _MIB)
+    revision = place.fs.write(f"{place.path}/source", data).revision
+    with (place.here / "copy").open("wb", buffering=0) as target:
+        with (place.here / "source").open("rb") as source:
+            assert os.copy_file_range(source.fileno(), target.fileno(), len(data), 0, 0) == len(data)
+        place.fs.remove(f"{place.path}/source")
+        place.fs.forget(f"{place.path}/source", revision)
+    assert place.fs.read(f"{place.path}/copy") == data
