@@ -37,7 +37,7 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
         int,
         32,
         "concurrent requests",
-        (*_REQUEST_SETS, "growth", "memory", "recovery", "scale", "slow_clients"),
+        (*_REQUEST_SETS, "growth", "memory", "recovery", "scale", "slow_clients", "overload"),
     ),
     ("--objects", int, 2000, "distinct small objects that are read", (*_REQUEST_SETS, "slow_clients")),
     ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount", "slow_clients")),
@@ -53,6 +53,7 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
     ("--copied", int, 2000, "objects in the smaller of the two stores that are copied", ("recovery",)),
     ("--slow-clients", int, 1000, "uploads and downloads of 10 KB/s each", ("slow_clients",)),
     ("--slow-seconds", float, 30.0, "time until the slow transfers complete at full speed", ("slow_clients",)),
+    ("--overload-seconds", float, 15.0, "duration of each overload", ("overload",)),
     ("--time-limit", float, math.inf, "seconds for the whole run; rounds after the first are skipped to meet it", ()),
 )
 
@@ -94,6 +95,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("sets", nargs="*", metavar="SET", help=f"{known} (default: {' '.join(sets.DEFAULT)})")
     for flag, kind, default, description, _ in _OPTIONS:
         parser.add_argument(flag, type=kind, default=default, metavar="N", help=f"{description} (default: {default})")
+    parser.add_argument("--only", default="", metavar="REGEX", help="the rows of the set overload to measure")
     parser.add_argument("--dir", type=Path, help="a directory on the disk to measure (default: the temporary one)")
     parser.add_argument("--save", type=Path, metavar="DIR", help="save each set's results as DIR/SET.json")
     options = parser.parse_args()

@@ -87,7 +87,7 @@ def minio(directory: Path) -> Iterator[Endpoint]:
     with processes.running(commands, directory, _MINIO_ENVIRONMENT) as pids:
         for port in ports:  # succeeds only if the cluster could lose this server, so all drives are online
             health = f"http://{_HOST}:{port}/minio/health/cluster?maintenance=true"
-            processes.wait_for(partial(_succeeds, urllib.request.Request(health)), "MinIO")
+            processes.wait_for(partial(succeeds, urllib.request.Request(health)), "MinIO")
         yield _with_bucket(Endpoint(f"http://{_HOST}:{_MINIO_PORT}", pids))
 
 
@@ -122,7 +122,7 @@ def _seaweedfs(directory: Path) -> Iterator[Endpoint]:
     shell = ["weed", "shell", f"-master={master}", f"-filer={_HOST}:{filer_port}"]
     enable_fsync = "fs.configure -locationPrefix=/buckets/ -fsync -apply\n"
     with processes.running(commands, directory) as pids:
-        processes.wait_for(partial(_succeeds, urllib.request.Request(f"http://{_HOST}:{filer_port}/")), "SeaweedFS")
+        processes.wait_for(partial(succeeds, urllib.request.Request(f"http://{_HOST}:{filer_port}/")), "SeaweedFS")
         home = {"HOME": str(directory)}
         processes.wait_for(lambda: '"fsync":' in processes.output(shell, home, enable_fsync), "SeaweedFS")
         yield _with_bucket(Endpoint(f"http://{_HOST}:{s3_port}", pids))
@@ -134,11 +134,11 @@ def _with_bucket(endpoint: Endpoint) -> Endpoint:
         headers = endpoint.signer().headers("PUT", path, payload_sha256="UNSIGNED-PAYLOAD")
         headers["Content-Type"] = "application/octet-stream"
         request = urllib.request.Request(endpoint.url + path, body, headers, method="PUT")
-        processes.wait_for(partial(_succeeds, request), endpoint.url)
+        processes.wait_for(partial(succeeds, request), endpoint.url)
     return endpoint
 
 
-def _succeeds(request: urllib.request.Request) -> bool:
+def succeeds(request: urllib.request.Request | str) -> bool:
     with _OPENER.open(request, timeout=30):
         return True
 

@@ -108,7 +108,7 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def quantity(value: float | None, unit: str) -> str:
     if value is None:
         return ""
-    return f"{number(value)}{'' if unit == '/s' else ' '}{unit}"
+    return f"{number(value)}{'' if unit in ('', '/s') else ' '}{unit}"
 
 
 def number(value: float) -> str:

@@ -1,0 +1,348 @@
+"""What happens when requests arrive at five times the rate that a system can serve, and afterwards.
+
+The load generator gets one core and the servers the others, so that its work does not reduce their capacity. Each
+measurement starts new servers, so that a system that has collapsed does not distort the next one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import math
+import os
+import re
+import resource
+import shutil
+import statistics
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import uvloop
+
+from bench import machine, processes, servers
+from bench.objects import ObjectFactory, StoredObject
+from bench.open_loop import Exchange, Generator, Outcome, Record
+from bench.results import RAFTFS, Sample
+from bench.run import Run, verify
+from bench.signing import BUCKET, Signer
+from bench.throttle import throttled
+from raftfs.testing import LocalCluster
+
+_KIB: Final = 1024
+_MIB: Final = 1024 * _KIB
+_LOAD_FACTOR: Final = 5
+_THROTTLED_SHARE: Final = 0.1
+_CAPACITY_S: Final = 5.0
+_AFTERWARDS_S: Final = 10.0  # for which latency is watched after the load
+_CLEANUP_S: Final = 5.0  # after which uploads are counted
+_IDLE_UPLOAD_S: Final = 2
+_QUIET_PER_S: Final = 2.0
+_QUIET_SHARE_MAX: Final = 0.1  # of the capacity
+_WEBDAV_ADDRESS: Final = "127.0.0.1:9400"
+_PEER: Final = "MinIO"
+
+
+class Workload(NamedTuple):
+    """``stored``: how many objects exist beforehand."""
+
+    name: str
+    method: str
+    size: int
+    stored: int = 0
+
+
+_MEDIUM_PUT: Final = Workload("Put 256 KiB", "PUT", 256 * _KIB)
+_WORKLOADS: Final = (
+    Workload("Put 4 KiB", "PUT", 4 * _KIB),
+    _MEDIUM_PUT,
+    Workload("Put 8 MiB", "PUT", 8 * _MIB),
+    Workload("Get 4 KiB", "GET", 4 * _KIB, 1000),
+    Workload("Get 256 KiB", "GET", 256 * _KIB, 200),
+    Workload("Get 8 MiB", "GET", 8 * _MIB, 16),
+    Workload("List 1,000 keys", "LIST", 16, 1000),
+)
+
+Authorize = Callable[[str, str], dict[str, str]]
+"""Returns the headers that authenticate a request with this method and target."""
+
+
+@dataclass
+class System:
+    """``prefix``: of the targets. ``storage_pids`` are throttled. ``cluster`` is None for a peer."""
+
+    url: str
+    prefix: str
+    busy_key: Authorize
+    quiet_key: Authorize
+    pids: list[int]
+    storage_pids: list[int]
+    cluster: LocalCluster | None = None
+
+
+def measure(run: Run) -> None:
+    run.result.versions[_PEER] = processes.version("minio")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    plans = [(workload, name) for workload in _WORKLOADS for name in (RAFTFS, _PEER)]
+    plans += [(_MEDIUM_PUT, name) for name in _SYSTEMS if name not in (RAFTFS, _PEER)]
+    for _ in run.rounds(1):
+        for is_throttled, (workload, name) in itertools.product((False, True), plans):
+            label = f"{workload.name}, {name}{', throttled' if is_throttled else ''}"
+            if re.search(run.options.only, label):
+                _measure_and_record(run, label, workload, name, is_throttled)
+
+
+def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_throttled: bool) -> None:
+    directory = run.subdirectory(str(len(run.result.rows)))
+    with _on_cores_of_servers():
+        stack = ExitStack()
+        system = stack.enter_context(_SYSTEMS[name](directory))
+    with stack, _on_core_of_generator():
+        stored = uvloop.run(_prepare(system, workload, factory := ObjectFactory(workload.size)))
+        requests = _Requests(system, workload, factory, stored)
+        with throttled(system.storage_pids, _THROTTLED_SHARE) if is_throttled else nullcontext():
+            values = uvloop.run(_overload(run, system, requests))
+    shutil.rmtree(directory)
+    os.sync()
+    print(f"  {label}: {', '.join(f'{column} {value:.4g}' for column, value in values.items())}", flush=True)
+    for column, value in values.items():
+        run.record(label, "", column, Sample(value))
+
+
+@contextmanager
+def _on_cores(cores: Sequence[int]) -> Iterator[None]:
+    """Restrict this process, and those that it starts meanwhile."""
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, cores or before)
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, before)
+
+
+def _on_cores_of_servers() -> AbstractContextManager[None]:
+    return _on_cores(sorted(os.sched_getaffinity(0))[:-1])
+
+
+def _on_core_of_generator() -> AbstractContextManager[None]:
+    return _on_cores(sorted(os.sched_getaffinity(0))[-1:])
+
+
+# --- systems ---------------------------------------------------------------------------------------------------------
+
+
+def _signed_by(signer: Signer) -> Authorize:
+    """Bodies are not signed, because the generator could not hash them at five times the capacity."""
+    return partial(signer.headers, payload_sha256="UNSIGNED-PAYLOAD")
+
+
+@contextmanager
+def _raftfs_s3(directory: Path) -> Iterator[System]:
+    with LocalCluster(nodes=3, dir=directory, s3=True) as cluster, cluster.client() as fs:
+        endpoint = servers.raftfs_endpoint(cluster)
+        quiet = Signer(endpoint.url.removeprefix("http://"), "quiet", fs.token_create("quiet", ["writer:/"], s3=True))
+        keys = _signed_by(endpoint.signer()), _signed_by(quiet)
+        yield System(endpoint.url, f"/{BUCKET}", *keys, endpoint.pids, endpoint.node_pids, cluster)
+
+
+@contextmanager
+def _minio(directory: Path) -> Iterator[System]:
+    """It has one queue for all keys, so the quiet client needs no key of its own."""
+    with servers.minio(directory) as endpoint:
+        key = _signed_by(endpoint.signer())
+        yield System(endpoint.url, f"/{BUCKET}", key, key, endpoint.pids, endpoint.pids)
+
+
+@contextmanager
+def _raftfs_with_tokens(directory: Path) -> Iterator[System]:
+    with LocalCluster(nodes=3, dir=directory, auth=True) as cluster, cluster.client() as fs:
+        fs.mkdir("/new")
+        busy = {"Authorization": f"Bearer {fs.token_create('busy', ['writer:/'])}"}
+        quiet = {"Authorization": f"Bearer {fs.token_create('quiet', ['writer:/'])}"}
+        pids = servers.pids_of(cluster), servers.pids_of(cluster, cluster.nodes)
+        yield System(cluster.url, "/v1/files", lambda *_: busy, lambda *_: quiet, *pids, cluster)
+
+
+@contextmanager
+def _raftfs_leader(directory: Path) -> Iterator[System]:
+    with _raftfs_with_tokens(directory) as system:
+        assert system.cluster is not None
+        system.url = system.cluster.node_urls[system.cluster.leader()]
+        yield system
+
+
+@contextmanager
+def _raftfs_webdav(directory: Path) -> Iterator[System]:
+    command = [sys.executable, "-m", "raftfs_cli", "webdav", "run", "--listen", _WEBDAV_ADDRESS]
+    with _raftfs_with_tokens(directory) as system:
+        assert system.cluster is not None
+        with processes.running([command], directory, system.cluster.environment) as pids:
+            system.url = f"http://{_WEBDAV_ADDRESS}"
+            system.prefix = ""
+            processes.wait_for(partial(servers.succeeds, f"{system.url}/?readyz"), "the WebDAV gateway")
+            system.pids += machine.with_children(pids[0])
+            yield system
+
+
+_SYSTEMS: Final = {
+    RAFTFS: _raftfs_s3,
+    _PEER: _minio,
+    "WebDAV gateway": _raftfs_webdav,
+    "frontend": _raftfs_with_tokens,
+    "leader's HTTP API": _raftfs_leader,
+}
+
+
+# --- requests --------------------------------------------------------------------------------------------------------
+
+
+class _Requests:
+    """Builds the requests of a workload. Each put has a new key and distinct content."""
+
+    def __init__(
+        self, system: System, workload: Workload, factory: ObjectFactory, stored: Sequence[StoredObject] = ()
+    ) -> None:
+        self._system = system
+        self._workload = workload
+        self._factory = factory
+        self._stored = itertools.cycle(stored)
+        self._listed_bytes_min = 100 * len(stored)
+
+    def next(self, key: Authorize) -> Exchange:
+        if self._workload.method == "PUT":
+            return self.put(key, self._factory.new("new", self._workload.size))
+        if self._workload.method == "LIST":
+            head = self._head(key, "GET", "?list-type=2&prefix=stored%2F")
+            return Exchange(head, is_correct=lambda _, length: length > self._listed_bytes_min)
+        stored = next(self._stored)
+        content = self._factory.view(stored)
+        head = self._head(key, "GET", f"/{stored.key}")
+        return Exchange(head, is_correct=lambda start, length: length == len(content) and content[:512] == start)
+
+    def put(self, key: Authorize, new: StoredObject) -> Exchange:
+        return Exchange(self._head(key, "PUT", f"/{new.key}", new.size), self._factory.view(new))
+
+    def _head(self, key: Authorize, method: str, suffix: str, size: int | None = None) -> bytes:
+        target = self._system.prefix + suffix
+        lines = [f"{method} {target} HTTP/1.1", f"Host: {self._system.url.removeprefix('http://')}"]
+        lines += map(": ".join, key(method, target).items())
+        if size is not None:
+            lines.append(f"Content-Length: {size}")
+        return "\r\n".join([*lines, "", ""]).encode()
+
+
+async def _prepare(system: System, workload: Workload, factory: ObjectFactory) -> list[StoredObject]:
+    stored = [factory.new("stored", workload.size) for _ in range(workload.stored)]
+    requests = _Requests(system, workload, factory)
+    pending = iter(stored)
+    generator = Generator(system.url, lambda: requests.put(system.busy_key, next(pending)))
+    await generator.run_batch(len(stored), clients=8)
+    verify(all(one.outcome is Outcome.COMPLETED for one in generator.records), "the objects could not be stored")
+    return stored
+
+
+# --- measuring -------------------------------------------------------------------------------------------------------
+
+
+async def _overload(run: Run, system: System, requests: _Requests) -> dict[str, float]:
+    """Return the figures of one measurement, by the names of their columns."""
+    loop, seconds = asyncio.get_running_loop(), run.options.overload_seconds
+    busy = Generator(system.url, partial(requests.next, system.busy_key))
+    quiet = Generator(system.url, partial(requests.next, system.quiet_key))
+    capacity = await _measure_capacity(busy, run.options.clients)
+    quiet_per_s = min(_QUIET_PER_S, capacity * _QUIET_SHARE_MAX)
+    await quiet.run_batch(5, clients=1)
+    normal_s = statistics.median(_latency_s(one) for one in quiet.records)
+    term_before = _term(system)
+    busy.records.clear()
+    quiet.records.clear()
+    started_s = loop.time()
+    ended_s = started_s + seconds
+    watching = asyncio.create_task(quiet.run_open_loop(quiet_per_s, seconds + _AFTERWARDS_S))
+    await busy.run_open_loop(capacity * _LOAD_FACTOR, seconds)
+    # Recovery is measured with the busy key, whose requests wait behind its own backlog.
+    afterwards = Generator(system.url, partial(requests.next, system.busy_key))
+    draining = asyncio.create_task(busy.finish())
+    uploads, _ = await asyncio.gather(
+        _count_idle_uploads(system, ended_s + _CLEANUP_S), afterwards.run_open_loop(quiet_per_s, _AFTERWARDS_S)
+    )
+    await asyncio.gather(watching, draining, afterwards.finish())
+    await quiet.finish()
+
+    verify(all(one.outcome is not Outcome.WRONG for one in busy.records), "a response had the wrong content")
+    completed = [one for one in busy.records if one.outcome is Outcome.COMPLETED]
+    both_keys = [*busy.records, *quiet.records]
+    completed_in_time = sum(one.outcome is Outcome.COMPLETED and one.ended_s <= ended_s for one in both_keys)
+    served = [one.outcome is Outcome.COMPLETED for one in quiet.records if one.sent_s < ended_s]
+    failures = Counter(one.detail for one in busy.records if one.outcome is Outcome.FAILED)
+    for detail, count in failures.most_common(3):
+        print(f"  {count} times {detail}", flush=True)
+    values = {
+        "capacity, /s": capacity,
+        "sent, % of it": 100 * len(busy.records) / seconds / capacity,
+        "completed, % of it": 100 * completed_in_time / seconds / capacity,
+        "p99, s": _p99([_latency_s(one) for one in completed]),
+        "resets and timeouts": failures.total(),
+        "second key served, %": 100 * statistics.mean(served),
+        "recovery, s": _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s),
+        "peak memory, MiB": max(map(machine.peak_rss_bytes, system.pids)) / _MIB,
+    }
+    if system.cluster is not None:
+        values["elections"] = _term(system) - term_before
+        values["uploads left"] = uploads
+    return values
+
+
+async def _measure_capacity(generator: Generator, clients: int) -> float:
+    """Return the requests per second of clients that wait for their responses."""
+    await generator.run_batch(clients, clients)  # fills caches and opens connections
+    generator.records.clear()
+    started_s = asyncio.get_running_loop().time()
+    await generator.run_closed_loop(clients, _CAPACITY_S)
+    await generator.finish()
+    ends_s = [one.ended_s for one in generator.records if one.outcome is Outcome.COMPLETED]
+    verify(bool(ends_s), f"no request completed: {generator.records[-1].detail}")
+    return len(ends_s) / (max(ends_s) - started_s)
+
+
+def _latency_s(record: Record) -> float:
+    return record.ended_s - record.sent_s
+
+
+def _p99(values: Sequence[float]) -> float:
+    return sorted(values)[math.ceil(0.99 * len(values)) - 1] if values else math.inf
+
+
+def _recovery_s(records: Sequence[Record], ended_s: float, normal_s: float) -> float:
+    """Return the time from the end of the load until its requests had ended, and no new one was slow or failed."""
+    limit_s = 2 * normal_s + 0.25
+    abnormal_until_s = ended_s
+    for one in records:
+        if one.sent_s < ended_s:
+            abnormal_until_s = max(abnormal_until_s, one.ended_s)
+        elif one.outcome is not Outcome.COMPLETED or _latency_s(one) > limit_s:
+            abnormal_until_s = max(abnormal_until_s, one.sent_s)
+    return abnormal_until_s - ended_s
+
+
+def _term(system: System) -> int:
+    if system.cluster is None:
+        return 0
+    with system.cluster.client() as fs:
+        return fs.cluster_status().term
+
+
+async def _count_idle_uploads(system: System, at_s: float) -> int:
+    """Wait until ``at_s``, and count the unfinished uploads that receive no data."""
+    await asyncio.sleep(at_s - asyncio.get_running_loop().time())
+    if system.cluster is None:
+        return 0
+    command = [sys.executable, "-m", "raftfs_cli", "uploads", "list", "--json"]
+    listed = await asyncio.to_thread(processes.output, command, system.cluster.environment)
+    return sum(upload["idle_s"] >= _IDLE_UPLOAD_S for upload in json.loads(listed)["uploads"])
