@@ -50,6 +50,8 @@ SECTIONS = {
     "Per node, frontend or gateway": {
         "HTTP_CONNECTIONS_MAX": "HTTP connections, but at most half of the process's open file limit",
         "TOKEN_CONNECTIONS_MAX": "Transfers of one token, S3 key or share link, but at most an eighth of that limit",
+        "QUEUED_REQUESTS_MAX": "Requests that wait for their turn, but at most four fifths of the connections",
+        "QUEUED_BYTES_MAX": "Memory for those requests",
         "BUFFERED_BODIES_BYTES_MAX": "Memory for short request bodies",
         "SPOOL_MEMORY_BYTES_MAX": "Memory for the bytes that fast uploads have sent, before they are spilled to disk",
         "SPILL_FILE_BYTES_MAX": "Temporary file for the data of slow clients",

@@ -111,6 +111,10 @@ class RequestBody:
         """True if the whole body has been received, so reading cannot block."""
         return self._at_eof
 
+    @property
+    def transferred_bytes(self) -> int:
+        return self.read_bytes
+
     async def try_buffer_whole_body(self) -> bytes | None:
         """Buffer up to BUFFERED_BODY_BYTES_MAX, or less under memory pressure. Return the body if it fit. Otherwise
         return None; the buffered bytes become the start of the stream."""

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 from typing import ClassVar, Final, Self
 
 from raftfs.errors import RaftfsError
+from raftfs.http.admission.policy import AdmissionPolicy
 from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
 from raftfs.http.error_disclosure import Disclosure, redact_error
 from raftfs.http.fast_path import FastPathHandler
@@ -18,7 +19,7 @@ from raftfs.http.response import EndlessResponse, Response, problem_response
 from raftfs.http.server import HttpServer
 from raftfs.net.tls import Credentials, watch_certificate_files
 
-_METRICS_TARGETS: Final = ("/?metrics", "/?metrics=")  # a query, because any path could name a bucket or a file
+METRICS_TARGETS: Final = ("/?metrics", "/?metrics=")  # a query, because any path could name a bucket or a file
 
 
 class _GatewayDispatcher(RequestDispatcher):
@@ -58,7 +59,7 @@ class _GatewayDispatcher(RequestDispatcher):
 
 def _is_scrape(request: Request) -> bool:
     """With a signature and a bucket's host name, the same target is an S3 operation."""
-    if request.target not in _METRICS_TARGETS or request.method != "GET":
+    if request.target not in METRICS_TARGETS or request.method != "GET":
         return False
     return not request.headers.get("Authorization", "").startswith("AWS")
 
@@ -73,6 +74,8 @@ class GatewayServer(ABC):
 
     route: ClassVar[str]
     """The route label of the gateway's requests in the metrics."""
+
+    admission_policy: AdmissionPolicy
 
     fast_path: FastPathHandler | None = None
     """If set by ``create_app``, it is offered every request first and decides which ones are eligible."""
@@ -99,7 +102,14 @@ class GatewayServer(ABC):
                 gateway.metrics.certificates = [self._tls]
                 await stack.enter_async_context(watch_certificate_files([self._tls]))
             dispatcher = _GatewayDispatcher(gateway, self.route, self.verify_scraper)
-            server = HttpServer(gateway, self._listen, tls=self._tls, dispatcher=dispatcher, fast_path=self.fast_path)
+            server = HttpServer(
+                gateway,
+                self._listen,
+                tls=self._tls,
+                dispatcher=dispatcher,
+                fast_path=self.fast_path,
+                admission_policy=self.admission_policy,
+            )
             self.url = (await stack.enter_async_context(server)).url
             self._stack = stack.pop_all()
         return self

@@ -7,7 +7,7 @@ status: 4xx, 503 and 507 mean not applied, and anything else means unknown.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from email.utils import formatdate
 from functools import lru_cache, partial
 from typing import Any, Final
@@ -18,6 +18,7 @@ from pydantic import BaseModel
 
 from raftfs.errors import RaftfsError
 from raftfs.http import header_names
+from raftfs.net.client_pace import ClientPace
 from raftfs.net.file_parts import LocalPart, SocketPart
 from raftfs.net.headers import TRANSFERRING
 
@@ -43,7 +44,7 @@ class Response:
     it always closes ``body``. A piece may be part of a file or, if the peer ``supports_zero_copy``, of another socket.
     """
 
-    __slots__ = ("body", "closes_connection", "headers", "status")
+    __slots__ = ("body", "closes_connection", "headers", "on_sending", "status")
 
     def __init__(
         self, body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None] = b"", *, status: int = 200,
@@ -51,6 +52,8 @@ class Response:
     ) -> None:  # fmt: skip
         self.status, self.body, self.closes_connection = status, body, False
         self.headers: CIMultiDict[str] = CIMultiDict(headers or ())
+        self.on_sending: Callable[[ClientPace], None] | None = None
+        """Called with the client's pace when a streaming body starts."""
         if content_type is not None:
             self.headers["Content-Type"] = content_type
 

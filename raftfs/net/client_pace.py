@@ -20,6 +20,8 @@ class ClientPace:
     def __init__(self, on_slow: Callable[[], None] | None = None, step_bytes: int = FAST_CLIENT_BYTES) -> None:
         self.on_slow = on_slow
         self.is_slow = self.is_fast = False
+        self.is_waiting = False
+        self.transferred_bytes = 0
         self._loop = asyncio.get_running_loop()
         self._step_bytes = step_bytes
         self._moved_bytes = 0  # in the current step
@@ -39,12 +41,14 @@ class ClientPace:
         return self
 
     def __enter__(self) -> None:
+        self.is_waiting = True
         self._since_s = self._loop.time()
         if not self.is_slow:
             left_s = self._allowed_s(self._moved_bytes + self._expected_bytes) - self._waited_s
             self._timer = self._loop.call_later(max(left_s, 0.0), self._become_slow)
 
     def __exit__(self, *_: object) -> None:
+        self.is_waiting = False
         self._waited_s += self._loop.time() - self._since_s
         self._expected_bytes = 0
         if self._timer is not None:
@@ -52,6 +56,7 @@ class ClientPace:
             self._timer = None
 
     def record(self, size: int) -> None:
+        self.transferred_bytes += size
         self._moved_bytes += size
         if self._moved_bytes < self._step_bytes:
             return

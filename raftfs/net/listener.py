@@ -19,7 +19,7 @@ from raftfs.net.tls import Contexts
 
 log = logging.getLogger(__name__)
 
-_ACCEPT_BATCH_MAX: Final = 64
+_STARTING_MAX: Final = 1024  # large, because admission control cannot see a request in the accept queue
 _OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _ACCEPT_BACKOFF_S: Final = 0.5
 _TLS_HANDSHAKE_BYTE: Final = b"\x16"
@@ -85,7 +85,7 @@ class TlsListener:
         await asyncio.gather(*self._handshakes, return_exceptions=True)
 
     def _accept_queued_connections(self, sock: socket.socket) -> None:
-        for _ in range(_ACCEPT_BATCH_MAX):
+        for _ in range(max(1, self._handshakes_max // 4)):  # a handshake takes several iterations of the event loop
             try:
                 conn, address = sock.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -192,7 +192,7 @@ class BacklogDrainer:
     def accept_queued_connections(self) -> None:
         for sock in self._sockets:
             with contextlib.suppress(OSError):  # none is left, or the server will report the error
-                while len(self._starting) < _ACCEPT_BATCH_MAX:
+                while len(self._starting) < _STARTING_MAX:
                     task = self._loop.create_task(start_plain_connection(self._factory, sock.accept()[0]))
                     self._starting.add(task)
                     task.add_done_callback(self._starting.discard)

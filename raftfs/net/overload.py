@@ -1,11 +1,11 @@
-"""Adaptive timeouts and load shedding, so that an overloaded server avoids duplicate work and work that is too late."""
+"""Adaptive timeouts, so that the clients of a busy server do not add to its load by repeating their requests."""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable
 
-from raftfs.limits import BACKLOG_S_MIN, LATE_HALF_S, LATE_S_MIN, LATE_TIMES, LATE_WAITS_MAX
+from raftfs.limits import LATE_HALF_S, LATE_S_MIN, LATE_TIMES, LATE_WAITS_MAX
 
 
 class AdaptiveTimeout:
@@ -34,23 +34,3 @@ class AdaptiveTimeout:
     def load_adjusted_timeout_s(self, wait_s: float) -> float:
         """Return the timeout ``wait_s``, lengthened for the current load by a factor of at most ``LATE_WAITS_MAX``."""
         return min(wait_s + LATE_TIMES * self.recent_delay_s(), LATE_WAITS_MAX * wait_s) if self._peak_s else wait_s
-
-
-class LoadShedder:
-    """Predicts from a queue's last wait whether a new request would wait too long. Times are monotonic seconds."""
-
-    def __init__(self) -> None:
-        self._waited_s, self._recorded_s = 0.0, 0.0
-
-    def __repr__(self) -> str:
-        return f"<LoadShedder of {self._waited_s:.3f} s>"
-
-    def record_queue_wait(self, since_s: float, now_s: float) -> None:
-        """Record that a request that was queued at ``since_s`` has left the queue."""
-        self._waited_s, self._recorded_s = now_s - since_s, now_s
-
-    def should_shed(self, timeout_s: float, now_s: float) -> bool:
-        """Return True if a new request should be rejected because the last one was queued for over half of
-        ``timeout_s``. The other half is a margin for a growing queue. An outdated measurement is ignored."""
-        longest_s = max(timeout_s / 2, BACKLOG_S_MIN)
-        return self._waited_s > longest_s and now_s - self._recorded_s < BACKLOG_S_MIN

@@ -18,7 +18,7 @@ from raftfs.workers import Gauge, Worker
 
 log = logging.getLogger(__name__)
 
-_ACCEPT_BATCH_MAX: Final = 64
+_ACCEPT_BATCH_MAX: Final = 256  # admission control cannot see a request in the accept queue
 _ACCEPT_BACKOFF_S: Final = 0.5
 _DEFER_S: Final = 0.001
 _TOLERANCE: Final = 1.125  # among many connections, exact balance is not worth a delay

@@ -72,12 +72,7 @@ class S3FastPath:
     def take(self, call: FastPathCall) -> Continuation | None:
         raw = call.request
         operation = _OPERATIONS.get(raw.method)
-        if (
-            operation is None
-            or raw.body.size != 0
-            or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
-            or not _are_headers_eligible(operation, tuple(raw.headers))
-        ):
+        if operation is None or raw.body.size != 0 or not _are_headers_eligible(operation, tuple(raw.headers)):
             return None
         try:
             request = S3Request(raw, self._domains)

@@ -61,11 +61,7 @@ class S3FastWrites:
 
     def take(self, call: FastPathCall) -> Continuation | None:
         raw = call.request
-        if (
-            not self._keys.nodes_check_tokens
-            or raw.body.read_bytes > limits.FRAMED_BODY_BYTES_MAX
-            or len(self._slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
-        ):
+        if not self._keys.nodes_check_tokens or raw.body.read_bytes > limits.FRAMED_BODY_BYTES_MAX:
             return None
         try:
             if (s3_call := self._verify_if_eligible(raw)) is None:

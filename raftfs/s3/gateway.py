@@ -41,7 +41,7 @@ _T = TypeVar("_T")
 _DEFERRED_TASKS_MAX: Final = 100
 _LIVENESS_PATHS: Final = ("/livez", "/minio/health/live")
 _READINESS_PATHS: Final = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
-_HEALTH_PATHS: Final = (*_LIVENESS_PATHS, *_READINESS_PATHS)
+HEALTH_PATHS: Final = (*_LIVENESS_PATHS, *_READINESS_PATHS)
 _READINESS_TIMEOUT_S: Final = 1.0
 _PUBLIC_READS: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
 """The operations that need no signature on publicly readable paths."""
@@ -125,7 +125,7 @@ class S3Gateway:
 
     async def _dispatch(self, request: S3Request, id: str) -> Response:
         now = datetime.now(UTC)
-        if request.path in _HEALTH_PATHS and _is_health_check(request):
+        if request.path in HEALTH_PATHS and _is_health_check(request):
             return await self._handle_health_check(request.path)
         if request.method == "OPTIONS":
             return await self._handle_preflight(request)

@@ -14,6 +14,7 @@ from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.local_reads import ReplicaReader
 from raftfs.net.tls import Credentials
 from raftfs.outgoing.webhook import Webhook
+from raftfs.s3.admission import S3AdmissionPolicy
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.call import S3GatewaySettings
 from raftfs.s3.gateway import S3Gateway
@@ -46,6 +47,7 @@ class S3Server(GatewayServer):
     def __init__(self, config: S3Config, keys: AccessKeyCache) -> None:
         super().__init__(config.listen, config.tls)
         self._config, self._keys = config, keys
+        self.admission_policy = S3AdmissionPolicy(config.settings.domains)
         self._scrapers: CallerAuthenticator | None = None
 
     def create_app(self, stack: AsyncExitStack) -> S3Gateway:

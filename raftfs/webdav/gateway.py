@@ -31,7 +31,7 @@ _HANDLERS: Final[Mapping[str, Callable[[DavRequest], Awaitable[Response]]]] = {
     "UNLOCK": locking.handle_unlock,
 }  # fmt: skip
 _MESSAGE_ELEMENT: Final = "{urn:raftfs}message"
-_HEALTH_CHECK_TARGETS: Final = ("/?livez", "/?readyz")
+HEALTH_CHECK_TARGETS: Final = ("/?livez", "/?readyz")
 """For monitoring and load balancers. They use a query string because any path could name a file."""
 
 _DRAIN_BYTES_MAX: Final = 64 * 1024
@@ -67,7 +67,7 @@ class WebdavGateway:
         return response
 
     async def _dispatch(self, request: http.Request) -> Response:
-        if request.target in _HEALTH_CHECK_TARGETS and request.method in ("GET", "HEAD"):
+        if request.target in HEALTH_CHECK_TARGETS and request.method in ("GET", "HEAD"):
             fault = await self._auth.probe_for_cluster_error() if request.target == "/?readyz" else None
             if fault is not None:
                 raise DavError(503, fault)

@@ -10,6 +10,7 @@ from raftfs.http.gateway_server import GatewayServer
 from raftfs.http.host_names import AllowedHosts
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
+from raftfs.webdav.admission import WebdavAdmissionPolicy
 from raftfs.webdav.gateway import WebdavGateway
 
 
@@ -25,6 +26,7 @@ class WebdavConfig(NamedTuple):
 class WebdavServer(GatewayServer):
     name = "WebDAV server"
     route = "webdav"
+    admission_policy = WebdavAdmissionPolicy()
 
     def __init__(self, config: WebdavConfig, auth: CallerAuthenticator) -> None:
         super().__init__(config.listen, config.tls)

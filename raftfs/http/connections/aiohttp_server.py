@@ -22,8 +22,9 @@ from aiohttp.http_exceptions import LineTooLong
 from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
+from raftfs.http.admission.ticket import Ticket
 from raftfs.http.body import RequestBody
-from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
+from raftfs.http.connections.half_closed import READ_METHODS, has_stopped_sending, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import ConnectionOwner
 from raftfs.http.connections.send_pace import SendPace
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
@@ -40,6 +41,7 @@ _ACCEPTED_TRANSFER_CODINGS = ("", "identity", "chunked", "aws-chunked")
 """aiohttp decodes only ``chunked``, and the S3 gateway ``aws-chunked``. Any other body would be stored undecoded."""
 
 _SHUTDOWN_POLL_S = 0.01
+_READ_AHEAD_BYTES = 768 * 1024  # twice its buffer size, and one more read
 _QUEUE_ATTRIBUTE = "_messages"
 """The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
 or the parser's error. Without it, an interrupted body is detected only by a timeout."""
@@ -123,6 +125,21 @@ class AiohttpExchange:
         size = int(length) if length is not None else None if request.body_exists else 0
         self.body = RequestBody(size, self, expects_continue="Expect" in self.headers and not handler.is_body_requested)
         self.sent_response: web.StreamResponse | None = None
+        self.ticket = handler.take_ticket()
+
+    @property
+    def buffered_bytes_max(self) -> int:
+        """How much of the body aiohttp reads without being asked."""
+        return _READ_AHEAD_BYTES if self.body.size is None else min(self.body.size, _READ_AHEAD_BYTES)
+
+    def has_client_left(self) -> bool:
+        return self._request.transport is None or has_stopped_sending(self._request.transport)
+
+    async def reject(self, response: Response) -> None:
+        """Send a response without reading the body."""
+        assert isinstance(response.body, bytes)
+        response.closes_connection = not self.body.is_complete
+        await self.send(response, response.body)
 
     @property
     def rejection(self) -> RaftfsError | None:
@@ -141,14 +158,21 @@ class AiohttpExchange:
         self._request.writer.output_size = 0
 
     def read_nowait(self) -> bytes:
-        return self._request.content.read_nowait()
+        return self._unless_abandoned(self._request.content.read_nowait())
 
     async def read(self) -> bytes:
         """Return the next piece of the body, or empty bytes at its end. Raises IncompleteBody or OSError."""
         try:
-            return await self._request.content.readany()
+            return self._unless_abandoned(await self._request.content.readany())
         except web.RequestPayloadError as error:
             raise IncompleteBody(str(error)) from None
+
+    def _unless_abandoned(self, piece: bytes) -> bytes:
+        """See ``IncomingBody``."""
+        has_waited = self.ticket is not None and self.ticket.waited_s is not None
+        if has_waited and self._request.content.is_eof() and self.has_client_left():
+            raise IncompleteBody("the client closed the connection while its request was queued")
+        return piece
 
     async def send(self, response: Response, first: bytes) -> int:
         response.headers["Server"] = SERVER_NAME
@@ -167,6 +191,8 @@ class AiohttpExchange:
         if self._request.transport is None:
             raise ConnectionResetError("the client disconnected")
         with closing(SendPace(self._request.transport, stream.content_length)) as pace:
+            if response.on_sending is not None:
+                response.on_sending(pace)
             async for part in iter_response_slices(response, first, pace.slice_bytes):
                 try:
                     async with asyncio.timeout(RESPONSE_IDLE_S_MAX):
@@ -207,6 +233,9 @@ class AiohttpHandler(web.RequestHandler):
     def is_idle(self) -> bool:
         """True if no complete request head is pending and no response is being sent."""
         return not self._pending_bodies() and self.transport is not None and not self.transport.get_write_buffer_size()
+
+    def take_ticket(self) -> Ticket | None:
+        return None if self._owner is None else self._owner.take_ticket()
 
     def finish_request(self) -> None:
         """Mark the current request as finished; its body will not be read any further."""

@@ -17,12 +17,15 @@ from typing import Final, Protocol, cast
 
 from multidict import istr
 
-from raftfs.errors import Unavailable
+from raftfs.errors import Overloaded, Unavailable
 from raftfs.http import chunked_body
+from raftfs.http.admission.ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.body_collector import BodyCollector
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
-from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
+from raftfs.http.connections.body_discarder import BodyDiscarder
+from raftfs.http.connections.excess_connections import ExcessConnections
+from raftfs.http.connections.half_closed import READ_METHODS, has_stopped_sending, wrap_with_disconnect_probe
 from raftfs.http.connections.incoming_body import IncomingBody
 from raftfs.http.connections.interfaces import RequestServer
 from raftfs.http.connections.multiplexed_connection import MultiplexedHandler
@@ -47,13 +50,20 @@ from raftfs.net.spool import Spool
 
 _EXPECT: Final = istr("Expect")
 _FIRST_WRITE_BYTES_MAX: Final = PLAIN_HEAD_BYTES_MAX + WRITE_SLICE_BYTES  # a head and one slice of the body
+_TLS_READ_AHEAD_BYTES: Final = 512 * 1024  # what a paused TLS transport still receives
+
+
+def _end_of(head: RequestHead) -> int:
+    """Return the offset at which a request ends. If that is unknown, it may be the end of the connection."""
+    return sys.maxsize if head.body_end is None else head.body_end
 
 
 class ConnectionAcceptor(RequestServer, Protocol):
     aiohttp_server: AiohttpServer
+    excess_connections: ExcessConnections
     is_closing: bool
 
-    def admit(self, connection: HttpConnection) -> bytes | None: ...
+    def try_register(self, connection: HttpConnection) -> bool: ...
 
     def release(self, connection: HttpConnection) -> None: ...
 
@@ -69,8 +79,11 @@ class HttpConnection(asyncio.Protocol):
         self.peer = ConnectionPeer()
         self._buffer = b""  # received bytes that belong to no request yet
         self._head: RequestHead | None = None  # head of a request whose body is incomplete
+        self._ticket: Ticket | None = None  # of the next request, until it is dispatched
+        self._queued_head: RequestHead | None = None  # of that request, while it waits for admission
         self._collector: BodyCollector | None = None  # the bytes after ``_buffer``, if that body is a medium one
         self._incoming: IncomingBody | None = None  # the streamed body of the current request
+        self._discarder: BodyDiscarder | None = None  # of the body of a request that was not admitted
         self._wait_timer: asyncio.TimerHandle | None = None  # ends the wait for the rest of a small request
         self._task: asyncio.Task[None] | None = None  # handles the current request on the slow path
         self._is_cancellable = False  # ``_task`` handles a read whose response has not started
@@ -94,19 +107,29 @@ class HttpConnection(asyncio.Protocol):
             return self._aiohttp_handler.is_idle
         return (
             not self._is_handling_request
+            and self._discarder is None
             and self._transport is not None
             and not self._transport.get_write_buffer_size()
         )
 
     @property
     def _is_handling_request(self) -> bool:
-        return self._task is not None or self._call is not None
+        return self._task is not None or self._call is not None or self._queued_head is not None
 
     def abort(self) -> None:
         if self._aiohttp_handler is not None:
             self._aiohttp_handler.abort()
         elif self._transport is not None:
             self._transport.abort()
+
+    def evict(self) -> None:
+        """Give up an idle connection for another one. A request that is already on its way gets a rejection."""
+        if self._transport is None or self._aiohttp_handler is not None or self._multiplexed is not None:
+            self.abort()
+            return
+        transport = self._transport
+        self.connection_lost(None)
+        self.server.excess_connections.reject(transport)
 
     def close(self) -> None:
         """Close an idle connection."""
@@ -136,6 +159,7 @@ class HttpConnection(asyncio.Protocol):
     def reclaim_from_aiohttp(self) -> None:
         assert self._transport is not None
         self._aiohttp_handler, self.idle_since_s = None, time.monotonic()
+        self._release_ticket()
         self._transport.set_protocol(self)
         self._transport.resume_reading()
         if self.server.is_closing:
@@ -146,11 +170,8 @@ class HttpConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods, but not the base class
         self._transport = cast(asyncio.Transport, transport)
-        rejection = self.server.admit(self)
-        if rejection is not None:
-            self._transport.write(rejection)
-            self._transport.close()
-            self._should_close = True
+        if not self.server.try_register(self):
+            self.server.excess_connections.reject(self._transport)
             return
         name = transport.get_extra_info("peername")
         address = str(name[0]) if isinstance(name, tuple | list) else ""
@@ -161,6 +182,9 @@ class HttpConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._clear_partial_request()
+        self._release_ticket()
+        if self._discarder is not None:
+            self._discarder.close()
         if self._incoming is not None:
             self._incoming.cut_off()
         self.resume_writing()
@@ -169,6 +193,9 @@ class HttpConnection(asyncio.Protocol):
             self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that its cleanup runs
 
     def data_received(self, data: bytes) -> None:
+        if self._discarder is not None:
+            self._discard(self._discarder, data)
+            return
         if self._incoming is not None:
             data = self._incoming.feed(data)
         if self._should_close or not data:
@@ -188,6 +215,9 @@ class HttpConnection(asyncio.Protocol):
     def eof_received(self) -> bool | None:
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
         self._half_closed = True
+        if self._queued_head is not None:
+            self._on_admission_decided(False)
+            return self._transport is not None and self._transport.get_extra_info("sslcontext") is None
         if self._incoming is not None:
             self._incoming.cut_off()
         elif self._head is not None:
@@ -210,6 +240,82 @@ class HttpConnection(asyncio.Protocol):
         if writable is not None and not writable.done():
             writable.set_result(None)
 
+    # --- admission -----------------------------------------------------------------------------------------------
+
+    def _try_admit(self, head: RequestHead) -> bool:
+        """Return True if the request may start now. Otherwise queue it, and leave the rest of its body unread."""
+        assert self._transport is not None
+        size = chunked_body.announced_size(head) if head.body_end is None else head.body_end - head.body_start
+        ticket = self._ticket = self.server.admission.issue(head.method, head.target, head.headers, size)
+        if ticket is None or ticket.is_admitted:
+            return True
+        self._clear_partial_request()
+        self._queued_head = head
+        held_bytes = len(self._buffer)
+        missing_bytes = _end_of(head) - held_bytes
+        if missing_bytes > 0:
+            self._transport.pause_reading()
+            if self._transport.get_extra_info("sslcontext") is not None:
+                held_bytes += min(missing_bytes, _TLS_READ_AHEAD_BYTES)
+        self.server.admission.enqueue(ticket, held_bytes, self._on_admission_decided)
+        return False
+
+    def _on_admission_decided(self, is_admitted: bool) -> None:
+        head, self._queued_head = self._queued_head, None
+        assert head is not None
+        assert self._transport is not None
+        if self._transport.is_closing():
+            self._release_ticket()
+            return
+        self._transport.resume_reading()
+        if is_admitted and not self._has_client_left():
+            self._start_admitted_request(head)
+        else:
+            self._reject(head)
+
+    @property
+    def _has_waited(self) -> bool:
+        return self._ticket is not None and self._ticket.waited_s is not None
+
+    def _has_client_left(self) -> bool:
+        """A client that has only stopped sending looks the same. It still gets the rejection, and can retry."""
+        return self._half_closed or self._transport is None or has_stopped_sending(self._transport)
+
+    def _reject(self, head: RequestHead) -> None:
+        """Respond that the server is overloaded. Discard the body, because many clients read nothing before they have
+        sent all of it."""
+        assert self._transport is not None
+        self._release_ticket()
+        self._is_cancellable = False
+        end = _end_of(head)
+        missing_bytes = end - len(self._buffer)
+        self._buffer = self._buffer[end:]
+        # It is unknown whether a client that expects "100 Continue" will send its body.
+        self._should_close = not head.is_simple or (missing_bytes > 0 and _EXPECT in head.headers)
+        response = self.server.admission.encoded_rejection(head.method, close=self._should_close)
+        if missing_bytes > 0 and not self._half_closed:
+            self._discarder = BodyDiscarder(self._transport, missing_bytes, self._transport.close)
+            self._transport.write(response)
+            self._discard(self._discarder, b"")
+        else:
+            self.write_response(Overloaded.status, response)
+
+    def _discard(self, discarder: BodyDiscarder, data: bytes) -> None:
+        self._buffer = discarder.feed(data)
+        if not discarder.missing_bytes:
+            discarder.close()
+            self._discarder = None
+            self.write_response(Overloaded.status, b"")  # it has been sent; this continues with the next request
+
+    def take_ticket(self) -> Ticket | None:
+        ticket, self._ticket = self._ticket, None
+        return ticket
+
+    def _release_ticket(self) -> None:
+        self._queued_head = None
+        if (ticket := self.take_ticket()) is not None:
+            ticket.release()
+
     # --- requests ------------------------------------------------------------------------------------------------
 
     def _start_next_request(self) -> None:
@@ -225,7 +331,12 @@ class HttpConnection(asyncio.Protocol):
             and head.headers.get("Upgrade") in multiplexing_protocol.PROTOCOLS
         ):
             self._upgrade_to_multiplexed(head.headers["Upgrade"])
-        elif head.body_end is None and (size := chunked_body.announced_size(head)) is not None:
+        elif self._head is not None or self._try_admit(head):
+            self._start_admitted_request(head)
+
+    def _start_admitted_request(self, head: RequestHead) -> None:
+        data = self._buffer
+        if head.body_end is None and (size := chunked_body.announced_size(head)) is not None:
             self._receive_chunked_body(head, size)
         elif not head.is_simple or head.body_end is None:
             self._pass_to_aiohttp(head.body_end)
@@ -236,10 +347,16 @@ class HttpConnection(asyncio.Protocol):
 
     def _start_complete_request(self, head: RequestHead, data: bytes, end: int) -> None:
         """Dispatch a request with the body ``data``. It occupies the buffer up to the offset ``end``."""
+        was_incomplete = self._head is not None
         self._clear_partial_request()
+        if was_incomplete and self._has_waited and self._has_client_left():
+            self._reject(head)  # the end of the connection could not arrive before the body
+            return
         self._buffer, self._is_head = self._buffer[end:], head.method == "HEAD"
         body = RequestBody(len(data), data=data)
-        request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
+        request = self.server.create_request(
+            head.method, head.target, head.headers, body, self.peer, self.take_ticket()
+        )
         # A client that is not reading its responses takes the slow path, which applies backpressure.
         self._call = self.server.try_fast_path(request, self) if self._writable is None else None
         if self._call is None:
@@ -294,12 +411,14 @@ class HttpConnection(asyncio.Protocol):
         """Dispatch a write without waiting for its body."""
         assert self._transport is not None
         self._clear_partial_request()
-        incoming = self._incoming = IncomingBody(self._transport, size)
+        incoming = self._incoming = IncomingBody(self._transport, size, has_waited=self._has_waited)
         self._buffer, self._is_head, self._is_cancellable = incoming.feed(self._buffer[head.body_start :]), False, False
         if self._half_closed:
             incoming.cut_off()
         body = RequestBody(size, incoming, expects_continue=expects_continue)
-        request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
+        request = self.server.create_request(
+            head.method, head.target, head.headers, body, self.peer, self.take_ticket()
+        )
 
         async def serve() -> None:
             await self.server.dispatcher.dispatch(request, self)
@@ -444,6 +563,8 @@ class HttpConnection(asyncio.Protocol):
         head = encode_response_head(response, length=length)
         transport.write(head)
         with closing(SendPace(transport, length)) as pace:
+            if response.on_sending is not None:
+                response.on_sending(pace)
             if not chunked and self.peer.supports_zero_copy:
                 return len(head) + await self._send_zero_copy(response.body, first, pace)
             sent = len(head)

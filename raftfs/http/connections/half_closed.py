@@ -7,12 +7,15 @@ Every response starts with the same bytes, so those are sent early, one at a tim
 from __future__ import annotations
 
 import asyncio
+import select
+import sys
 from collections.abc import Iterable
 from typing import Any, Final, cast
 
 READ_METHODS: Final = frozenset({"GET", "HEAD", "PROPFIND"})
 """Methods that are cancelled when the client disconnects. Writes run to completion: a retry may look up the outcome."""
 
+_POLLRDHUP: Final = 0x2000  # Linux's value, which some builds of Python do not define
 _RESPONSE_PREFIX: Final = b"HTTP/1."
 _FIRST_DELAY_S: Final = 0.05
 _BACKOFF_FACTOR: Final = 1.5
@@ -55,3 +58,16 @@ def wrap_with_disconnect_probe(transport: asyncio.Transport) -> asyncio.Transpor
     """Wrap the transport of a half-closed connection, so that a disconnected client is soon reported as a lost
     connection. The next write must be the start of a response."""
     return cast(asyncio.Transport, _DisconnectProbeTransport(transport))
+
+
+def has_stopped_sending(transport: asyncio.Transport) -> bool:
+    """Return True if the client has closed at least its side of the connection. On Linux, this works even if the
+    transport is paused, or has not yet read the data before the end."""
+    if transport.is_closing():
+        return True
+    sock = transport.get_extra_info("socket")
+    if sys.platform != "linux" or sock is None:
+        return False
+    poll = select.poll()
+    poll.register(sock.fileno(), _POLLRDHUP)
+    return bool(poll.poll(0))

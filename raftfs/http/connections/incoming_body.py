@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.errors import IncompleteBody
+from raftfs.http.connections.half_closed import has_stopped_sending
 from raftfs.http.connections.socket_reader import SocketReader
 from raftfs.http.http11 import CONTINUE_RESPONSE
 from raftfs.limits import (
@@ -30,10 +31,14 @@ class IncomingBody:
     memory. The packets of a body that trickles in are joined, because each piece costs CPU time on every server that
     it passes. While a long body arrives quickly and without TLS, a ``SocketReader`` replaces the transport.
     ``missing_bytes`` have not been received yet.
+
+    ``has_waited``: the request was queued. If its client has given up meanwhile, the kernel still delivers the body,
+    and only then the end of the connection. Such a body fails before its last piece.
     """
 
-    def __init__(self, transport: asyncio.Transport, size: int) -> None:
+    def __init__(self, transport: asyncio.Transport, size: int, *, has_waited: bool = False) -> None:
         self._transport, self.missing_bytes = transport, size
+        self._has_waited = has_waited
         self._socket = SocketReader(transport)
         self._reads_socket = False  # implies that the transport is paused
         self._pieces = deque[bytes]()
@@ -101,6 +106,8 @@ class IncomingBody:
     def read_nowait(self) -> bytes:
         if not self._pieces:
             return b""
+        if self._has_waited and not self.missing_bytes and has_stopped_sending(self._transport):
+            raise IncompleteBody("the client closed the connection while its request was queued")
         piece = self._pieces.popleft()
         self._queued_bytes -= len(piece)
         self._read_bytes += len(piece)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from raftfs.http.admission.controller import AdmissionController
+from raftfs.http.admission.ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.dispatcher import RequestDispatcher
 from raftfs.http.fast_path import FastPathCall, FastPathWriter
@@ -15,9 +17,10 @@ class RequestServer(Protocol):
     """Serves parsed requests. ``HttpServer`` implements it."""
 
     dispatcher: RequestDispatcher
+    admission: AdmissionController
 
     def create_request(
-        self, method: str, target: str, headers: Headers, body: RequestBody, peer: ConnectionPeer
+        self, method: str, target: str, headers: Headers, body: RequestBody, peer: ConnectionPeer, ticket: Ticket | None
     ) -> Request: ...
 
     def try_fast_path(self, request: Request, writer: FastPathWriter) -> FastPathCall | None: ...
@@ -32,3 +35,6 @@ class ConnectionOwner(Protocol):
     def connection_lost(self, exc: Exception | None) -> None: ...
 
     def reclaim_from_aiohttp(self) -> None: ...
+
+    def take_ticket(self) -> Ticket | None:
+        """Return the ticket of the request that was passed on, if the owner has already had it admitted."""

@@ -10,12 +10,13 @@ import logging
 import re
 import time
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 
 import msgspec
 from multidict import CIMultiDict
 
+from raftfs.http.admission.ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS
 from raftfs.http.connections.interfaces import ConnectionOwner, RequestServer
@@ -51,6 +52,11 @@ def _decode_headers(data: bytes) -> InternedHeaders:
     return InternedHeaders(CIMultiDict(lines))
 
 
+def _encode_response(number: int, response: Response, body: bytes) -> bytes:
+    headers = [(str(name), value) for name, value in response.headers.items()]  # names may be str subclasses
+    return _encode(FramedResponse(number, response.status, headers, body))
+
+
 class MultiplexedHandler:
     """Serves the requests on one multiplexed connection. ``owner`` is the HTTP connection that was upgraded."""
 
@@ -59,6 +65,7 @@ class MultiplexedHandler:
         self._tasks: set[asyncio.Task[None]] = set()
         self.reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
         self.calls: dict[int, FastPathCall] = {}  # fast-path requests, by request number
+        self._queued: dict[int, Ticket] = {}  # requests that wait for admission, by request number
         # For each fast-path response that is waiting in a full write buffer: what to call once the buffer has drained.
         self._unsent: list[Callable[[], None] | None] = []
         self._drain_task: asyncio.Task[None] | None = None
@@ -70,7 +77,7 @@ class MultiplexedHandler:
 
     @property
     def is_idle(self) -> bool:
-        return not (self._tasks or self.calls)
+        return not (self._tasks or self.calls or self._queued)
 
     async def shutdown(self, grace_s: float) -> None:
         """Stop accepting requests, wait up to ``grace_s`` for those in progress, and close the connection."""
@@ -84,11 +91,14 @@ class MultiplexedHandler:
         self.connection.close()
 
     def _on_connection_lost(self, _: Connection) -> None:
-        for number in list(self.reads):
-            self._cancel_read_request(number)
+        for number in [*self._queued, *self.reads]:
+            self._cancel_request(number)
         self._owner.connection_lost(None)
 
-    def _cancel_read_request(self, number: int) -> None:
+    def _cancel_request(self, number: int) -> None:
+        """Drop a request whose sender has given up, unless it is a write that has started."""
+        if (ticket := self._queued.pop(number, None)) is not None:
+            ticket.release()
         if (task := self.reads.pop(number, None)) is not None:
             task.get_loop().call_soon(task.cancel)  # after its first step, so that its cleanup runs
 
@@ -103,14 +113,34 @@ class MultiplexedHandler:
             self.connection.abort()
             return
         if framed.method == CANCEL_METHOD:
-            self._cancel_read_request(framed.number)
+            self._cancel_request(framed.number)
             return
         self._owner.idle_since_s = time.monotonic()
         if len(raw) > FRAMED_REQUEST_BYTES_MAX and RequestBody.is_memory_full():
             self.connection.send(_encode(FramedResponse(framed.number, 0)))  # HTTP can apply backpressure
             return
+        admission = self._server.admission
+        ticket = admission.issue(framed.method, framed.target, headers, len(framed.body))
+        if ticket is None or ticket.is_admitted:
+            self._start_request(framed, headers, ticket)
+        else:
+            self._cancel_request(framed.number)  # a faulty sender may reuse a number
+            self._queued[framed.number] = ticket
+            framed = msgspec.structs.replace(framed, headers=msgspec.Raw())  # they refer to the receive buffer
+            admission.enqueue(ticket, len(raw), partial(self._on_admission_decided, framed, headers))
+
+    def _on_admission_decided(self, framed: FramedRequest, headers: InternedHeaders, is_admitted: bool) -> None:
+        ticket = self._queued.pop(framed.number)
+        if is_admitted:
+            self._start_request(framed, headers, ticket)
+            return
+        response = self._server.admission.rejection(framed.method)
+        assert isinstance(response.body, bytes)
+        self.connection.send(_encode_response(framed.number, response, response.body))
+
+    def _start_request(self, framed: FramedRequest, headers: InternedHeaders, ticket: Ticket | None) -> None:
         body = RequestBody(len(framed.body), data=framed.body)
-        request = self._server.create_request(framed.method, framed.target, headers, body, self._owner.peer)
+        request = self._server.create_request(framed.method, framed.target, headers, body, self._owner.peer, ticket)
         request.spare_key, request.accepts_entry = framed.key or None, framed.accepts_entry
         request.frame_bytes_max = max(FRAMED_BODY_BYTES_MIN, min(framed.body_bytes_max, FRAMED_BODY_BYTES_MAX))
         writer = _FrameWriter(self, framed.number)
@@ -182,9 +212,7 @@ class _FrameWriter:
     async def send(self, response: Response, first: bytes) -> int:
         if self._connection.closed:
             raise ConnectionResetError("the other server disconnected")
-        headers = [(str(name), value) for name, value in response.headers.items()]  # names may be str subclasses
-        framed = FramedResponse(self.number, response.status, headers, first)
-        self._connection.send(_encode(framed))
+        self._connection.send(_encode_response(self.number, response, first))
         self._owner.reads.pop(self.number, None)  # cancelling it now would not free the frame's memory
         await self._connection.wait_writable()
         return len(first)

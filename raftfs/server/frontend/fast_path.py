@@ -94,9 +94,8 @@ class FrontendFastPath:
         return _FastPathAttempt(self, call, connection).resume_on_slow_path
 
     def on_attempt_done(self, attempt: _FastPathAttempt) -> None:
-        """Release the timer and permit of an attempt that has completed, failed or been abandoned."""
+        """Release the timer of an attempt that has completed, failed or been abandoned."""
         self.slow_call_timer.discard(attempt.call)
-        self.forwarder.upstream.release_fast_path_permit()
         if not attempt.call.request.write:
             self.forwarder.directory.add_reads_in_flight(attempt.connection.node, -1)
 
@@ -119,9 +118,11 @@ class _FastPathAttempt:
         headers = _encode_headers_for_node(
             request.headers, request.client.address, request.timeout_s, forwarder.requires_auth
         )
-        self._request_id = forwarder.upstream.start_fast_path_request(
-            connection, request.method, request.target, headers, data, self._on_response, request.spare_key or ""
+        number = connection.start_request(
+            request.method, request.target, headers, data, self._on_response, key=request.spare_key or ""
         )
+        assert number is not None, "fast-path requests are small and ASCII-only"
+        self._request_id = number
         if not request.write:
             forwarder.directory.add_reads_in_flight(connection.node, 1)
             forwarder.directory.refresh_leader_in_background(self.sent_s)

@@ -90,8 +90,6 @@ class Forwarder:
                 with self.directory.count_read_in_flight(node):
                     first, pending = pending, None
                     response = await self._try_read_from_node(request, node, silence_s, left_s, first)
-            except errors.Overloaded:
-                raise
             except ATTEMPT_ERRORS as error:
                 self.directory.note_failure(node)
                 reason = f"{node}: {str(error) or 'timed out'}"
@@ -114,21 +112,19 @@ class Forwarder:
         self, request: Request, node: str, silence_s: float, left_s: float, pending: PendingFastPathAttempt | None
     ) -> NodeResponse:
         """Send a read to one node and return its response, giving up if the node is silent for ``silence_s``. Raises
-        ATTEMPT_ERRORS, and Overloaded if too many requests are in flight."""
+        ATTEMPT_ERRORS."""
         needed = ProbeResult.READY if _is_linearizable(request) else ProbeResult.RUNNING
-        framed = request.route in _FRAMED_ROUTES
-        async with self.upstream.request_permit(left_s) if framed and pending is None else contextlib.nullcontext():
-            left_s = request.remaining_s()
-            headers = forward_headers(request, timeout_s=left_s, requires_auth=self.requires_auth)
-            upstream, future = self.upstream, None if pending is None else pending.response
-            async with asyncio.timeout(min(silence_s, left_s)) as timeout:
-                extend = partial(extend_timeout, timeout, request.deadline)
-                with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
-                    if framed:
-                        return await upstream.send_prefer_multiplexed(
-                            node, request.method, request.target, headers, pending=future
-                        )
-                    return await upstream.send(node, request.method, request.target, headers, None)
+        headers = forward_headers(request, timeout_s=left_s, requires_auth=self.requires_auth)
+        upstream = self.upstream
+        future = None if pending is None else pending.response
+        async with asyncio.timeout(min(silence_s, left_s)) as timeout:
+            extend = partial(extend_timeout, timeout, request.deadline)
+            with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
+                if request.route in _FRAMED_ROUTES:
+                    return await upstream.send_prefer_multiplexed(
+                        node, request.method, request.target, headers, pending=future
+                    )
+                return await upstream.send(node, request.method, request.target, headers, None)
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
         """Stream a node's response to the client; a small response is buffered instead."""

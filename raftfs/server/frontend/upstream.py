@@ -5,28 +5,24 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterable, Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from types import SimpleNamespace
 
 import aiohttp
-import msgspec
 from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits
-from raftfs.errors import Overloaded, Unavailable
+from raftfs.errors import Unavailable
 from raftfs.http import Request, Response, header_names
 from raftfs.http.request import ClientInfo
 from raftfs.net.multiplexing_protocol import FramedResponse
-from raftfs.net.overload import LoadShedder
-from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.tls import Contexts, explain
 from raftfs.outgoing.liveness import PROBE_TARGET, LivenessProber
-from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseCallback
+from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.outgoing.sessions import NodeConnector, NodeResponse, new_session, read_body
-from raftfs.workers import per_worker
 
 log = logging.getLogger(__name__)
 
@@ -37,12 +33,9 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", 
 
 class Upstream:
     """A frontend's connections to nodes. ``tls`` holds the credentials for new HTTPS connections; None uses the system
-    trust store. At most ``in_flight_max`` requests await a response at once; each holds a permit."""
+    trust store."""
 
-    def __init__(self, tls: Contexts | None = None, in_flight_max: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
-        self._in_flight_max = per_worker(in_flight_max)
-        self._permits = WeightedSemaphore(self._in_flight_max)
-        self._load_shedder = LoadShedder()
+    def __init__(self, tls: Contexts | None = None) -> None:
         self._session: aiohttp.ClientSession | None = None
         self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._send_liveness_probe)
         self._tls = tls
@@ -79,66 +72,17 @@ class Upstream:
         if self._session is not None:
             await self._session.close()
 
-    @asynccontextmanager
-    async def request_permit(self, timeout_s: float) -> AsyncIterator[None]:
-        """Hold one of the permits that limit concurrent requests, until the node's response starts. Raises Overloaded
-        if none would be free in time. The wait for a permit must not count as silence of the node."""
-        if not self._permits.try_acquire(1):
-            await self._acquire_permit_or_shed_load(timeout_s)
-        try:
-            yield
-        finally:
-            self._permits.release(1)
-
-    async def _acquire_permit_or_shed_load(self, timeout_s: float) -> None:
-        loop = asyncio.get_running_loop()
-        since_s = loop.time()
-        if not self._load_shedder.should_shed(timeout_s, since_s):
-            with suppress(TimeoutError):
-                try:
-                    async with asyncio.timeout(timeout_s):
-                        await self._permits.acquire(1)
-                        return
-                finally:
-                    self._load_shedder.record_queue_wait(since_s, loop.time())
-        raise Overloaded(
-            f"this server is already waiting for {self._in_flight_max} responses from nodes, which is the limit; try "
-            "again later",
-            outcome="not_applied",
-            retry_after_s=limits.BACKLOG_S_MIN,
-        )
-
     def fast_path_connection(self, node: str) -> MultiplexedConnection | None:
-        """Return the node's multiplexed connection if it supports whole responses and a permit is free, else None."""
+        """Return the node's multiplexed connection if it supports whole responses, else None."""
         connection = self._pool.get(node, self._tls_context(node))
-        return connection if connection is not None and connection.supports_raw and not self._permits.is_full else None
-
-    def start_fast_path_request(
-        self,
-        connection: MultiplexedConnection,
-        method: str,
-        target: str,
-        headers: msgspec.Raw,
-        body: bytes,
-        on_response: ResponseCallback,
-        key: str,
-    ) -> int:
-        """Send a request on a connection just returned by ``fast_path_connection``, and take a permit for it."""
-        number = connection.start_request(method, target, headers, body, on_response, key=key)
-        assert number is not None, "fast-path requests are small and ASCII-only"
-        has_permit = self._permits.try_acquire(1)
-        assert has_permit, "fast_path_connection has found a free permit"
-        return number
-
-    def release_fast_path_permit(self) -> None:
-        self._permits.release(1)
+        return connection if connection is not None and connection.supports_raw else None
 
     async def send_prefer_multiplexed(
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
         on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
     ) -> NodeResponse:  # fmt: skip
-        """Like ``send``, but use the multiplexed connection if possible. The caller should hold ``request_permit``.
-        ``pending`` is the future response if ``start_fast_path_request`` has already sent the request."""
+        """Like ``send``, but use the multiplexed connection if possible. ``pending`` is the future response if the
+        fast path has already sent the request."""
         by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
         return await self._pool.send(
             node, self._tls_context(node), method, target, headers, body, by_http, on_connected, pending
@@ -176,8 +120,7 @@ class Upstream:
         return await self.send_prefer_multiplexed(node, "GET", PROBE_TARGET, CIMultiDict())
 
     async def get_small_body(self, node: str, target: str, *, timeout_s: float) -> bytes:
-        """GET a small body, bypassing the concurrency limit, which requests to a silent node may have exhausted. Raises
-        ATTEMPT_ERRORS, including for any status other than 200."""
+        """GET a small body. Raises ATTEMPT_ERRORS, including for any status other than 200."""
         async with asyncio.timeout(timeout_s):
             response = await self.send(node, "GET", target, CIMultiDict(), None)
             try:

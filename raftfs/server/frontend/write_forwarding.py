@@ -209,16 +209,9 @@ class ForwardedWrite:
             self._resumable = ResumablePut(self._upstream, self._request, requires_auth=self._requires_auth)
         expired = False
         try:
-            skip_permit = self._data is None or self._pending is not None
-            async with (
-                contextlib.nullcontext() if skip_permit else self._upstream.request_permit(self._wait_timeout_s())
-            ):
-                with self._extend_deadline_while_replicating(leader):
-                    raw_response = await self._wait_for_response(leader, self._send(leader))
+            with self._extend_deadline_while_replicating(leader):
+                raw_response = await self._wait_for_response(leader, self._send(leader))
             response = await buffer_response(self._request, raw_response)
-        except errors.Overloaded as error:
-            self._raise_unless_retryable(error)
-            return None
         except _NoResponseError as error:
             attempt, reason, expired = self._classify_missing_response(), str(error), error.expired
         except CONNECT_ERRORS as error:

@@ -58,8 +58,9 @@ async def test_connections_over_the_limit_get_503_while_accepted_ones_complete()
         async with open_connections(server.url, CONNECTIONS_MAX, request("GET", "/livez")) as busy:
             for _ in busy:
                 await app.received.acquire()
-            async with open_connections(server.url, 5, b"") as late:
-                for reader, _ in late:
+            async with open_connections(server.url, 1, request("PUT", "/v1/files/a", bytes(8_000_000))) as late:
+                for reader, writer in late:
+                    await writer.drain()  # like many clients, it reads nothing before it has sent its body
                     response = await read_response(reader)
                     assert response is not None
                     assert (response.status, response.problem["code"]) == (503, "overloaded")

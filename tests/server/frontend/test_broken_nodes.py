@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import socket
 from collections.abc import AsyncIterator
 from urllib.parse import urlsplit
 
@@ -411,3 +412,19 @@ async def test_connection_header_cannot_strip_a_precondition_or_idempotency_key(
         async with http.delete(f"{frontend.url}/v1/files/a", headers=sent):
             pass
         assert (node.requests[0].headers["if-match"], node.requests[0].headers["idempotency-key"]) == ('"r1"', "k")
+
+
+async def test_write_that_never_connected_is_reported_as_not_applied(http: aiohttp.ClientSession) -> None:
+    """The request's deadline expires before the connection attempt to the unreachable leader times out."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
+        upstream = Upstream()
+        directory = NodeDirectory(upstream, [])
+        directory.note_leader_hint(f"http://127.0.0.1:{full.getsockname()[1]}")
+        async with HttpServer(FrontendApp(Forwarder(directory, upstream), deadline_s=60), "127.0.0.1:0") as server:
+            headers = {"Raftfs-Timeout": "0.2"}
+            async with http.put(f"{server.url}/v1/files/a", data=b"x", headers=headers) as response:
+                problem = await response.json()
+                assert (response.status, problem["outcome"]) == (503, "not_applied")
+                assert problem["detail"].endswith("did not respond in time")
+        await directory.close()
+        await upstream.close()

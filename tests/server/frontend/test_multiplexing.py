@@ -46,10 +46,9 @@ class EchoNode:
 
 
 async def fetch(upstream: Upstream, url: str, target: str, body: bytes = b"") -> bytes:
-    async with upstream.request_permit(10):
-        response = await upstream.send_prefer_multiplexed(
-            url, "PUT" if body else "GET", f"/v1/files/{target}", CIMultiDict(), body
-        )
+    response = await upstream.send_prefer_multiplexed(
+        url, "PUT" if body else "GET", f"/v1/files/{target}", CIMultiDict(), body
+    )
     try:
         return await read_body(response, 3 * LONG_BODY_BYTES, errors.Unavailable)
     finally:

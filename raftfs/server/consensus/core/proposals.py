@@ -17,7 +17,6 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import NotLeader, Outcome, Overloaded, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.net.overload import LoadShedder
 from raftfs.server.consensus.log.entries import encode_batch
 
 _EXPIRY_INTERVAL_S: Final = 0.01  # minimum time between two scans for expired proposals
@@ -47,7 +46,6 @@ class ProposalQueue:
         self._in_log: dict[int, list[tuple[int, list[_Proposal]]]] = {}
         self._in_log_count = 0  # number of proposals in ``_in_log``
         self._appended_s = float("-inf")  # when the newest batch was appended, on the event loop's clock
-        self._load_shedder = LoadShedder()
         self._loop: asyncio.AbstractEventLoop | None = None  # set by the first proposal
         # One timer for the earliest deadline: most writes finish long before theirs, and a timer each would be costly.
         self._timer: asyncio.TimerHandle | None = None
@@ -77,10 +75,9 @@ class ProposalQueue:
         if (
             len(self._waiting) + self._in_log_count >= limits.PROPOSALS_WAITING_MAX
             or self._waiting_bytes + len(command) > limits.PROPOSALS_WAITING_BYTES_MAX
-            or (self._in_log_count and self._load_shedder.should_shed(timeout_s, now_s))
         ):
             detail = "too many writes are queued; try again later"
-            raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.BACKLOG_S_MIN)
+            raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.OVERLOADED_RETRY_S)
         future, ends_s = loop.create_future(), now_s + timeout_s
         self._waiting.append(_Proposal(command, future, now_s, ends_s, weight))
         self._waiting_bytes += len(command)
@@ -182,7 +179,6 @@ class ProposalQueue:
                     "not_applied",
                 )
                 continue
-            self._load_shedder.record_queue_wait(batch[-1].since_s, asyncio.get_running_loop().time())
             for proposal, result in zip(batch, results, strict=True):
                 if not proposal.future.done():
                     proposal.future.set_result(result)

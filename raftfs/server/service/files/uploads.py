@@ -95,14 +95,13 @@ class UploadService:
         self._background, self._reader = context.background, context.reader
         self._expiry_ms = round(context.config.upload_expiry_s * 1000)  # how long an upload waits for its next body
         self.slots = WeightedSemaphore(limits.UPLOADS_AT_ONCE_MAX)
-        self._waiting = 0  # requests waiting for one of the ``slots``
         # upload name → the body of its latest request, and an event that is set when that request ends
         self._requests: dict[str, tuple[UploadBody | None, asyncio.Event]] = {}
         # upload id → an offset, and the SHA-256 state of the bytes before it
         self._hashes: dict[int, tuple[int, hashlib._Hash]] = {}
 
     def __repr__(self) -> str:
-        return f"<UploadService, {len(self._requests)} under way, {self._waiting} waiting>"
+        return f"<UploadService, {len(self._requests)} under way>"
 
     async def start(
         self, path: str, write: WriteOptions, name: str | None = None, existing: UploadState | None = None
@@ -561,13 +560,10 @@ class UploadService:
             self.slots.release(1)
 
     async def _wait_for_upload_slot(self, write: WriteOptions) -> None:
-        too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
-        timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
-        self._waiting += 1
+        timeout_s = self._proposer.timeout_s(write.timeout_s)
+        links = self._sender.links
         try:
-            with self._sender.links.track_transfer_wait(
-                lambda: () if too_many else self._sender.links.members_with_slow_link()
-            ) as moved_s:
+            with links.track_transfer_wait(links.members_with_slow_link) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self.slots.acquire(1)
         except TimeoutError:
@@ -577,8 +573,6 @@ class UploadService:
                 outcome="not_applied",
                 retry_after_s=1.0,
             ) from None
-        finally:
-            self._waiting -= 1
 
 
 def is_permanent_error(error: BaseException) -> bool:

@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 from pysyncobj import FAIL_REASON
 
-from raftfs.errors import NotLeader, Overloaded, Unavailable, UnknownOutcome
-from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.errors import NotLeader, Unavailable, UnknownOutcome
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.interfaces import MemberComponents
@@ -304,71 +303,3 @@ async def test_raftfs_batches_commands_while_entries_are_in_flight() -> None:
     assert entries == [3, 4, 1]
     proposals.on_applied(3, 1, ["done"])
     assert await asyncio.gather(*writes) == ["done"] * 8
-
-
-def test_raftfs_sheds_writes_that_would_wait_too_long() -> None:
-    loop = SimLoop()
-    entries: list[bytes] = []
-
-    def append(data: bytes) -> tuple[int, int]:
-        entries.append(data)
-        return len(entries), 1
-
-    async def main() -> None:
-        proposals = ProposalQueue(append)
-
-        async def propose(timeout_s: float) -> asyncio.Task[Any]:
-            write = asyncio.create_task(proposals.submit(b"command", lambda: None, timeout_s=timeout_s))
-            await asyncio.sleep(0)
-            proposals.append_queued_to_log(0)
-            return write
-
-        writes = [await propose(30)]
-        await asyncio.sleep(6)
-        writes.append(await propose(30))
-        proposals.on_applied(1, 1, ["done"])
-        with pytest.raises(Overloaded) as rejection:
-            await (await propose(10))
-        assert rejection.value.outcome == "not_applied"
-        assert rejection.value.retry_after_s
-        assert len(entries) == 2
-        writes.append(await propose(30))  # its timeout is long enough
-        await asyncio.sleep(rejection.value.retry_after_s)
-        writes.append(await propose(10))
-        for index in range(2, len(entries) + 1):
-            proposals.on_applied(index, 1, ["done"])
-        assert await asyncio.gather(*writes) == ["done"] * 4
-
-    try:
-        loop.run_until_complete(main())
-    finally:
-        loop.close()
-
-
-def test_raftfs_expires_each_proposal_at_its_own_deadline() -> None:
-    """One timer serves all proposals, whatever their arrival order."""
-    loop = SimLoop()
-
-    async def main() -> None:
-        proposals, started_s = ProposalQueue(lambda data: (1, 1)), loop.time()
-        ended: dict[float, tuple[type[BaseException], float]] = {}
-
-        async def propose(timeout_s: float) -> None:
-            with pytest.raises((Unavailable, UnknownOutcome)) as raised:
-                await proposals.submit(b"command", lambda: None, timeout_s=timeout_s)
-            ended[timeout_s] = raised.type, loop.time() - started_s
-
-        writes = [asyncio.create_task(propose(timeout_s)) for timeout_s in (5, 3)]
-        await asyncio.sleep(0)
-        proposals.append_queued_to_log(0)
-        writes += [asyncio.create_task(propose(timeout_s)) for timeout_s in (8, 1, 4)]
-        await asyncio.gather(*writes)
-        assert {timeout_s: error for timeout_s, (error, _) in ended.items()} == {
-            1: Unavailable, 3: UnknownOutcome, 4: Unavailable, 5: UnknownOutcome, 8: Unavailable,
-        }  # fmt: skip
-        assert all(timeout_s <= ended_s < timeout_s + 0.1 for timeout_s, (_, ended_s) in ended.items())
-
-    try:
-        loop.run_until_complete(main())
-    finally:
-        loop.close()

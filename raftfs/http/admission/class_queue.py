@@ -1,0 +1,164 @@
+"""The queue of one class of requests: who is admitted next, and who has waited too long."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import OrderedDict
+from typing import Final, TypeAlias
+
+from raftfs.http.admission.overload_detector import OverloadDetector
+from raftfs.http.admission.policy import RequestClass
+from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission.window import Window
+from raftfs.limits import ADMISSION_CHECK_S, ADMISSION_LATENCY_S, BURST_WAIT_S, OVERLOADED_WAIT_S, QUEUE_WAIT_S_MAX
+
+log = logging.getLogger(__name__)
+
+OwnerQueue: TypeAlias = OrderedDict[Ticket, None]
+"""The waiting requests of one owner, oldest first."""
+
+_WARNING_INTERVAL_S: Final = 60.0
+
+
+class ClassQueue:
+    """Admits requests while the window has room. Owners take turns, and each one's requests are served in order."""
+
+    def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop) -> None:
+        self._description = request_class.value.description
+        self._has_long_bodies = request_class in (RequestClass.MEDIUM_WRITE, RequestClass.LARGE_WRITE)
+        self._loop = loop
+        self.window = Window(request_class.value)
+        self._detector = OverloadDetector()
+        self.owners: OrderedDict[str, OwnerQueue] = OrderedDict()  # in the order of their turns; none is empty
+        self.waiting_count = 0
+        self.held_bytes = 0  # by the waiting requests
+        self._had_waiters = False  # in the detector's current period
+        self._timer: asyncio.TimerHandle | None = None  # runs until a period passes without waiters
+        self._check_due_s = 0.0
+        self._admitting: asyncio.Handle | None = None
+        self._warned_s = -math.inf
+
+    def __repr__(self) -> str:
+        return f"<ClassQueue of {self._description}, {self.waiting_count} waiting, {self.window!r}>"
+
+    def is_open(self, now_s: float) -> bool:
+        """Return True if a new request would be admitted at once."""
+        return not self.owners and self.window.has_room(now_s, self._detector.is_overloaded)
+
+    def enqueue(self, ticket: Ticket) -> None:
+        if ticket.owner not in self.owners:
+            self.owners[ticket.owner] = OrderedDict()
+        self.owners[ticket.owner][ticket] = None
+        self.waiting_count += 1
+        self.held_bytes += ticket.held_bytes
+        self._had_waiters = True
+        if self._timer is None:
+            self._detector.start_period(self._backlog, ticket.since_s)
+            self._schedule_check(ticket.since_s)
+
+    def is_hopeless(self, newest: Ticket) -> bool:
+        """Return True for an upload that would be rejected before its turn. Its body would occupy memory or socket
+        buffers until then. Small requests wait anyway, because a client that is rejected at once sends the next one at
+        once, and rejecting it costs nearly as much as serving it."""
+        if not (self._detector.is_overloaded and self._has_long_bodies):
+            return False
+        return len(self.owners[newest.owner]) > self.window.size * OVERLOADED_WAIT_S / ADMISSION_LATENCY_S
+
+    def release(self, ticket: Ticket, is_completed: bool) -> None:
+        if ticket.is_admitted:
+            self.window.remove(ticket, is_completed, self._loop.time())
+            if self.owners and self._admitting is None:  # later, because the caller has yet to send its response
+                self._admitting = self._loop.call_soon(self._admit_while_room)
+        elif ticket.on_decided is not None:
+            self._dequeue(ticket)
+
+    def decide(self, ticket: Ticket, *, admit: bool) -> None:
+        """End a ticket's wait. Its holder may request or release other tickets before this returns."""
+        on_decided = ticket.on_decided
+        assert on_decided is not None, "only a waiting ticket is decided"
+        self._dequeue(ticket)
+        if admit:
+            now_s = self._loop.time()
+            ticket.waited_s = now_s - ticket.since_s
+            self.window.add(ticket, now_s)
+        else:
+            self._detector.record_rejection()
+            self._warn_of_rejections()
+        on_decided(admit)
+
+    def close(self) -> None:
+        """Reject the waiting requests."""
+        self._warned_s = math.inf  # this is no overload
+        while self.owners:
+            self.decide(next(iter(next(iter(self.owners.values())))), admit=False)
+        for handle in (self._timer, self._admitting):
+            if handle is not None:
+                handle.cancel()
+
+    @property
+    def _backlog(self) -> int:
+        return self.waiting_count + self.window.busy_count
+
+    def _dequeue(self, ticket: Ticket) -> None:
+        ticket.on_decided = None
+        waiting = self.owners[ticket.owner]
+        del waiting[ticket]
+        if not waiting:
+            del self.owners[ticket.owner]
+        self.waiting_count -= 1
+        self.held_bytes -= ticket.held_bytes
+
+    def _admit_while_room(self) -> None:
+        self._admitting = None
+        while self.owners and self.window.has_room(self._loop.time(), self._detector.is_overloaded):
+            owner, waiting = next(iter(self.owners.items()))
+            self.owners.move_to_end(owner)
+            self.decide(next(iter(waiting)), admit=True)
+
+    # --- deadlines -----------------------------------------------------------------------------------------------
+
+    def _schedule_check(self, now_s: float) -> None:
+        self._check_due_s = now_s + ADMISSION_CHECK_S
+        self._timer = self._loop.call_later(ADMISSION_CHECK_S, self._check)
+
+    def _check(self) -> None:
+        now_s = self._loop.time()
+        is_loop_busy = now_s - self._check_due_s > ADMISSION_CHECK_S / 2
+        self.window.recount(now_s, self._detector.is_overloaded, is_loop_busy=is_loop_busy)
+        if self._detector.is_period_over(now_s):
+            if not self._had_waiters:
+                self._detector.reset()
+                self._timer = None
+                return
+            self._had_waiters = bool(self.owners)
+            self._detector.judge_period(self._backlog, now_s)
+        self._schedule_check(now_s)
+        self._admit_while_room()
+        # The shortest queues come first, in case the window has room for only some of the overdue requests.
+        queues = sorted(self.owners.values(), key=len)
+        light_count_max = max(1, len(queues[-1]) // 2) if queues else 0
+        for waiting in queues:
+            self._end_long_waits(waiting, now_s, sends_little=len(waiting) <= light_count_max)
+
+    def _end_long_waits(self, waiting: OwnerQueue, now_s: float, *, sends_little: bool) -> None:
+        """An owner who ``sends_little`` is not the cause of an overload, and may wait longer for its turn."""
+        wait_s = OVERLOADED_WAIT_S if self._detector.is_overloaded and not sends_little else BURST_WAIT_S
+        queued_before_s = now_s - wait_s
+        overdue = [one for one in waiting if one.since_s < queued_before_s or now_s - one.since_s > one.timeout_s / 2]
+        for ticket in overdue:
+            if ticket.on_decided is None:  # an earlier decision has ended its wait
+                continue
+            if self._detector.is_overloaded:
+                self.decide(ticket, admit=False)
+            elif not self.window.is_at_maximum:  # long transfers and slow links need a larger window than they earn
+                self.decide(ticket, admit=True)
+            elif now_s - ticket.since_s > min(QUEUE_WAIT_S_MAX, ticket.timeout_s * 0.9):
+                self.decide(ticket, admit=False)
+
+    def _warn_of_rejections(self) -> None:
+        now_s = self._loop.time()
+        if now_s - self._warned_s > _WARNING_INTERVAL_S:
+            self._warned_s = now_s
+            log.warning("overloaded: %s arrive faster than they complete, so some are rejected", self._description)

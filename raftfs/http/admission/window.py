@@ -1,0 +1,103 @@
+"""The adaptive limit on the requests of one class that are in progress."""
+
+from __future__ import annotations
+
+import math
+
+from raftfs.http.admission.policy import WindowBounds
+from raftfs.http.admission.ticket import Ticket
+from raftfs.limits import (
+    ADMISSION_CHECK_S,
+    ADMISSION_COUNTED_OVERLOADED_S,
+    ADMISSION_COUNTED_S,
+    ADMISSION_LATENCY_S,
+    SLOW_CLIENT_BLOCK_BYTES,
+)
+from raftfs.workers import per_worker
+
+
+class Window:
+    """Has as many places as requests were completed in the last ADMISSION_LATENCY_S. By Little's law, admitted requests
+    then take about that long on a saturated cluster, whatever its speed. If they are faster, the window doubles with
+    each round of responses.
+
+    A request gives up its place while it waits for its client, and for good if it runs long. Slow clients, huge
+    transfers and stuck requests therefore cannot block a class.
+    """
+
+    def __init__(self, bounds: WindowBounds) -> None:
+        self._least = bounds.least
+        self._most = max(bounds.least, per_worker(bounds.most))
+        self.running: set[Ticket] = set()
+        self._counted = 0  # tickets in ``running`` that have a place
+        self._waiting_for_clients = 0  # as of the last recount
+        self._completions = 0.0  # decays exponentially
+        self._decayed_s = 0.0
+        self._recounted_s = -math.inf
+        self._slow_starters: set[Ticket] = set()  # those in ``running`` that have added a place
+
+    def __repr__(self) -> str:
+        return f"<Window, {self._counted} of {self.size:.0f}>"
+
+    @property
+    def size(self) -> float:
+        return min(max(self._completions, self._least), self._most)
+
+    @property
+    def is_at_maximum(self) -> bool:
+        return self._counted >= self._most
+
+    @property
+    def busy_count(self) -> int:
+        """The requests that wait for this server or the cluster, with or without a place."""
+        return len(self.running) - self._waiting_for_clients
+
+    def has_room(self, now_s: float, is_overloaded: bool) -> bool:
+        if len(self.running) < self._least:
+            return True
+        self._completions *= math.exp((self._decayed_s - now_s) / ADMISSION_LATENCY_S)
+        self._decayed_s = now_s
+        if len(self.running) >= self.size and now_s - self._recounted_s >= ADMISSION_CHECK_S:
+            self.recount(now_s, is_overloaded, is_loop_busy=True)
+        return self._counted < self.size
+
+    def add(self, ticket: Ticket, now_s: float) -> None:
+        ticket.is_admitted = True
+        ticket.is_counted = True
+        ticket.since_s = now_s
+        self.running.add(ticket)
+        self._counted += 1
+
+    def remove(self, ticket: Ticket, is_completed: bool, now_s: float) -> None:
+        self.running.remove(ticket)
+        self._slow_starters.discard(ticket)
+        ticket.is_admitted = False
+        self._counted -= ticket.is_counted
+        if is_completed:  # a slow one counts less, or a batch that completes together would sustain its own size
+            self._completions += ADMISSION_LATENCY_S / max(now_s - ticket.since_s, ADMISSION_LATENCY_S)
+
+    def recount(self, now_s: float, is_overloaded: bool, *, is_loop_busy: bool) -> None:
+        """Decide which requests have a place. On a busy event loop every transfer seems to wait for its client, so
+        only one that has stopped is believed."""
+        counted_s = ADMISSION_COUNTED_OVERLOADED_S if is_overloaded else ADMISSION_COUNTED_S
+        self._recounted_s = now_s
+        self._counted = 0
+        self._waiting_for_clients = 0
+        for ticket in self.running:
+            age_s = now_s - ticket.since_s
+            waits_for_client = False
+            if ticket.transfer is not None and age_s >= ADMISSION_CHECK_S:
+                has_stopped = ticket.transfer.transferred_bytes - ticket.checked_bytes < SLOW_CLIENT_BLOCK_BYTES
+                ticket.checked_bytes = ticket.transfer.transferred_bytes
+                waits_for_client = ticket.transfer.is_waiting and (has_stopped or not is_loop_busy)
+                if waits_for_client and has_stopped and not is_overloaded and age_s < ADMISSION_LATENCY_S:
+                    self._grow_for_slow_client(ticket)
+            ticket.is_counted = age_s < counted_s and not waits_for_client
+            self._counted += ticket.is_counted
+            self._waiting_for_clients += waits_for_client
+
+    def _grow_for_slow_client(self, ticket: Ticket) -> None:
+        """Count a slow client like a completed request, so that a crowd of them gets through quickly."""
+        if ticket not in self._slow_starters:
+            self._slow_starters.add(ticket)
+            self._completions += 1

@@ -1,0 +1,241 @@
+"""Requests that wait for admission, on each kind of connection: what their clients see, and what the server starts."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import socket
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack
+from urllib.parse import urlsplit
+
+import pytest
+from multidict import CIMultiDict
+
+from raftfs.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.http.admission.policy import ApiAdmissionPolicy, RequestClass
+from raftfs.http.admission.ticket import Ticket
+from raftfs.http.routes import ROUTES
+from raftfs.s3.admission import S3AdmissionPolicy
+from raftfs.server.frontend.upstream import Upstream
+from tests.support.raw_http import read_response, request, send_raw
+
+SIZES = {RequestClass.SMALL_WRITE: 100, RequestClass.MEDIUM_WRITE: 300_000, RequestClass.LARGE_WRITE: 6_000_000}
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class _App:
+    """Records the requests that it has received whole."""
+
+    has_audit_log, deadline_s = False, 60.0
+
+    def __init__(self) -> None:
+        self.metrics = HttpMetrics()
+        self.stored: dict[str, bytes] = {}
+        self.timeouts_s: list[float] = []
+
+    async def respond(self, request: Request) -> Response:
+        self.stored[request.path] = await request.body.read_all(10_000_000)
+        self.timeouts_s.append(request.timeout_s)
+        return Response(b"done")
+
+
+class Site:
+    def __init__(self, app: _App, server: HttpServer, stack: AsyncExitStack) -> None:
+        self.app, self.server, self.url, self._stack = app, server, server.url, stack
+        self._tickets = []
+
+    def fill(self, request_class: RequestClass) -> None:
+        """Keep the window of a class full, whatever the speed of the test."""
+        queue = self.server.admission._queues[request_class]
+        window = queue.window
+        while not window.is_at_maximum:
+            ticket = Ticket(queue, 0.0)
+            window.add(ticket, math.inf)  # it never ages
+            self._tickets.append(ticket)
+
+    def open_up(self) -> None:
+        while self._tickets:
+            self._tickets.pop().release()
+
+    async def connect(self) -> Connection:
+        reader, writer = await asyncio.open_connection(urlsplit(self.url).hostname, urlsplit(self.url).port)
+        self._stack.callback(writer.transport.abort)
+        return reader, writer
+
+    async def until_waiting(self, count: int) -> None:
+        await until(lambda: self.server.admission.waiting_count == count)
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(15):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.005)
+
+
+@pytest.fixture
+async def site() -> AsyncIterator[Site]:
+    app = _App()
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server, AsyncExitStack() as stack:
+        yield Site(app, server, stack)
+
+
+def put(name: str, body: bytes, style: str = "plain", **headers: str) -> bytes:
+    """The styles take different ways through the server."""
+    if style == "close":
+        headers["Connection"] = "close"
+    data = request("PUT", f"/v1/files/{name}", body, **headers)
+    return data.replace(b"HTTP/1.1", b"HTTP/1.0", 1) if style == "http 1.0" else data
+
+
+STYLES = pytest.mark.parametrize("style", ["plain", "close", "http 1.0"])
+CLASSES = pytest.mark.parametrize("request_class", SIZES, ids=lambda one: one.name)
+
+
+@STYLES
+@CLASSES
+async def test_queued_request_is_served_whole(site: Site, request_class: RequestClass, style: str) -> None:
+    body = os.urandom(SIZES[request_class])
+    site.fill(request_class)
+    sending = asyncio.create_task(send_raw(site.url, put("a", body, style)))
+    await site.until_waiting(1)
+    assert not site.app.stored
+    site.open_up()
+    assert (await sending).status == 200
+    assert site.app.stored == {"/a": body}
+    await until(lambda: not any(queue.window.running for queue in site.server.admission._queues.values()))
+
+
+@STYLES
+@CLASSES
+async def test_client_that_reads_only_after_sending_gets_its_rejection(
+    site: Site, request_class: RequestClass, style: str
+) -> None:
+    site.fill(request_class)
+    reader, writer = await site.connect()
+    writer.write(put("a", bytes(SIZES[request_class]), style, Raftfs_Timeout="0.2"))
+    await writer.drain()
+    response = await read_response(reader)
+    assert (response.status, response.headers["retry-after"]) == (503, "1")
+    assert (response.problem["code"], response.problem["outcome"]) == ("overloaded", "not_applied")
+    assert not site.app.stored
+
+
+@CLASSES
+async def test_body_of_a_rejected_request_is_never_taken_for_a_request(site: Site, request_class: RequestClass) -> None:
+    smuggled = request("GET", "/v1/files/smuggled")
+    body = (smuggled * (SIZES[request_class] // len(smuggled) + 1))[: SIZES[request_class]]
+    site.fill(request_class)
+    reader, writer = await site.connect()
+    writer.write(put("a", body, Raftfs_Timeout="0.2") * 2 + request("GET", "/v1/files/next"))
+    assert [(await read_response(reader)).status for _ in range(3)] == [503, 503, 200]
+    assert site.app.stored == {"/next": b""}
+
+
+async def test_client_that_expects_continue_is_rejected_before_it_sends_its_body(site: Site) -> None:
+    site.fill(RequestClass.LARGE_WRITE)
+    reader, writer = await site.connect()
+    writer.write(request("PUT", "/v1/files/a", Content_Length="9000000", Expect="100-continue", Raftfs_Timeout="0.2"))
+    head = await reader.readuntil(b"\r\n\r\n")
+    assert head.startswith(b"HTTP/1.1 503 ")
+    assert b"Connection: close" in head
+
+
+@STYLES
+@CLASSES
+async def test_nothing_is_stored_for_a_client_that_left(site: Site, request_class: RequestClass, style: str) -> None:
+    """The client's kernel still has part of a long body when the client leaves, and delivers it later."""
+    site.fill(request_class)
+    with socket.create_connection((urlsplit(site.url).hostname, urlsplit(site.url).port)) as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
+        client.setblocking(False)
+        size = min(SIZES[request_class], 1_100_000)
+        sending = asyncio.create_task(asyncio.get_running_loop().sock_sendall(client, put("a", bytes(size), style)))
+        await site.until_waiting(1)
+        await asyncio.wait([sending], timeout=0.2)
+        sending.cancel()
+        await asyncio.wait([sending])
+    site.open_up()
+    await until(lambda: not site.server.connections)
+    assert not site.app.stored
+    await until(lambda: not any(queue.window.running for queue in site.server.admission._queues.values()))
+
+
+async def test_frames_wait_are_rejected_and_are_dropped_when_cancelled(site: Site) -> None:
+    upstream = Upstream()
+
+    def send(name: str, **headers: str) -> asyncio.Task:
+        sending = upstream.send_prefer_multiplexed(site.url, "PUT", f"/v1/files/{name}", CIMultiDict(headers), b"x")
+        return asyncio.create_task(sending)
+
+    while upstream.fast_path_connection(site.url) is None:
+        (await send("first")).close()
+    site.fill(RequestClass.SMALL_WRITE)
+    served, cancelled = send("served", **{"Raftfs-Timeout": "50"}), send("cancelled")
+    rejected = await send("rejected", **{"Raftfs-Timeout": "0.2"})
+    assert (rejected.status, rejected.headers["Raftfs-Outcome"]) == (503, "not_applied")
+    await site.until_waiting(2)
+    cancelled.cancel()
+    await site.until_waiting(1)
+    site.open_up()
+    assert (await served).status == 200
+    assert site.app.stored.keys() == {"/first", "/served"}
+    assert site.app.timeouts_s[-1] < 50  # the wait counts towards the client's timeout
+    await upstream.close()
+
+
+async def test_full_class_delays_neither_other_classes_nor_health_checks_and_leases(site: Site) -> None:
+    site.fill(RequestClass.SMALL_WRITE)
+    others = [put("a", bytes(300_000)), request("GET", "/v1/files/a"), request("GET", "/readyz")]
+    for data in [*others, request("PATCH", "/v1/leases/a", b"{}"), request("DELETE", "/v1/uploads/" + "a" * 32)]:
+        assert (await send_raw(site.url, data)).status == 200
+
+
+async def test_server_that_stops_rejects_the_waiting_requests() -> None:
+    app = _App()
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
+        Site(app, server, AsyncExitStack()).fill(RequestClass.SMALL_WRITE)
+        sending = asyncio.create_task(send_raw(server.url, put("a", b"x")))
+        await until(lambda: server.admission.waiting_count)
+    assert (await sending).problem["outcome"] == "not_applied"
+
+
+def test_routes_that_never_wait() -> None:
+    """Each of these needs a bound of its own."""
+    policy = ApiAdmissionPolicy("/prefix")
+    examples = {name: route.path.replace("{upload}", "a" * 32) for name, route in ROUTES.items()}
+    unqueued = {name for name, path in examples.items() if policy.classify("GET", f"/prefix{path}", 0) is None}
+    assert {name for name in unqueued if not name.startswith("cluster")} == {
+        *("livez", "readyz", "metrics", "page", "watch", "whoami", "session", "token", "token/s3"),
+        *("lease", "leases", "locks", "delegations", "delegations/return"),
+        *("local-reads/barrier", "local-reads/heartbeat"),
+    }
+
+
+@pytest.mark.parametrize(
+    ("target", "authorization"),
+    [
+        ("/b/k", "AWS4-HMAC-SHA256 Credential=my-key/20260101/us-east-1/s3/aws4_request, SignedHeaders=host"),
+        ("/b/k", "AWS my-key:c2lnbmF0dXJl"),
+        ("/b/k?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=my-key%2F20260101%2Fus-east-1", ""),
+        ("/b/k?AWSAccessKeyId=my-key&Signature=abc", ""),
+    ],
+)
+def test_s3_requests_belong_to_their_access_key(target: str, authorization: str) -> None:
+    assert S3AdmissionPolicy(()).claimed_owner(target, CIMultiDict(Authorization=authorization)) == "my-key"
+
+
+@pytest.mark.parametrize(
+    ("domains", "target", "expected"),
+    [
+        ((), "/bucket?list-type=2&prefix=a/b", RequestClass.LISTING),
+        ((), "/bucket/?prefix=", RequestClass.LISTING),
+        ((), "/bucket/k?X-Amz-Credential=a/b", RequestClass.READ),
+        (("s3.test",), "/?list-type=2", RequestClass.LISTING),
+        (("s3.test",), "/key", RequestClass.READ),
+        ((), "/minio/health/live", None),
+    ],
+)
+def test_classes_of_s3_reads(domains: tuple[str, ...], target: str, expected: RequestClass | None) -> None:
+    assert S3AdmissionPolicy(domains).classify("GET", target, 0) is expected

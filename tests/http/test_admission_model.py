@@ -1,0 +1,262 @@
+"""Admission control in virtual time, in front of a model of a cluster. Every figure is exact and repeatable."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import pytest
+from multidict import CIMultiDict
+
+from raftfs import limits
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.http import HttpMetrics
+from raftfs.http.admission.controller import AdmissionController
+from raftfs.http.admission.policy import ApiAdmissionPolicy
+
+SMALL, MEDIUM, LARGE = 4096, 256 * 1024, 8 * 1024 * 1024
+STEP_S = 0.02
+
+
+@dataclass(eq=False)
+class Call:
+    owner: str
+    sent_s: float
+    ended_s: float | None = None
+    is_rejected: bool = False
+    work: float = 1.0  # that remains
+    is_waiting: bool = False  # for its client
+    transferred_bytes: int = 0
+
+    @property
+    def latency_s(self) -> float:
+        assert self.ended_s is not None
+        return self.ended_s - self.sent_s
+
+
+class Server:
+    """Completes ``per_s`` requests per second, and shares that among all that are in progress, as a CPU does. Each
+    request first spends ``delay_s`` on the network."""
+
+    def __init__(self, per_s: float, size: int, delay_s: float = 0.0) -> None:
+        self.per_s, self._size, self._delay_s = per_s, size, delay_s
+        self.admission = AdmissionController(ApiAdmissionPolicy(), HttpMetrics(), waiting_max=10_000)
+        self.calls: list[Call] = []
+        self.waiting_max = 0
+        self._working: dict[Call, Callable[[], None]] = {}
+        self._rng = random.Random(1)
+        self._loop = asyncio.get_running_loop()
+        self._loop.call_later(STEP_S, self._work)
+
+    def send(
+        self,
+        owner: str = "busy",
+        *,
+        client_s: float = 0.0,
+        held_bytes: int = 0,
+        then: Callable | None = None,
+    ) -> Call:
+        """``client_s``: how long the client takes to send its body, once it is admitted."""
+        call = Call(owner, self._loop.time(), work=self._rng.uniform(0.8, 1.2))
+        self.calls.append(call)
+        ticket = self.admission.issue("PUT", "/v1/files/a", CIMultiDict(Authorization=owner), self._size)
+        assert ticket is not None
+
+        def end() -> None:
+            call.ended_s = self._loop.time()
+            ticket.release(is_completed=not call.is_rejected)
+            if then is not None:
+                self._loop.call_soon(then)
+
+        def start_work() -> None:
+            call.is_waiting = False
+            self._loop.call_later(self._delay_s, self._working.__setitem__, call, end)
+
+        def on_decided(is_admitted: bool) -> None:
+            call.is_rejected = not is_admitted
+            if not is_admitted:
+                end()
+                return
+            ticket.follow(call)
+            call.is_waiting = True
+            self._loop.call_later(client_s, start_work)
+
+        if ticket.is_admitted:
+            on_decided(True)
+        else:
+            self.admission.enqueue(ticket, held_bytes, on_decided)
+            self.waiting_max = max(self.waiting_max, self.admission.waiting_count)
+        return call
+
+    def _work(self) -> None:
+        self._loop.call_later(STEP_S, self._work)
+        budget = self.per_s * STEP_S
+        for position, call in enumerate(by_work := sorted(self._working, key=lambda one: one.work)):
+            share = min(call.work, budget / (len(by_work) - position))
+            call.work -= share
+            budget -= share
+            if call.work <= 0:
+                self._working.pop(call)()
+
+    async def offer(self, per_s: float, seconds: float, owner: Callable[[], str] = lambda: "busy", **options) -> None:
+        ends_s = self._loop.time() + seconds
+        while self._loop.time() < ends_s:
+            self.send(owner(), **options)
+            await asyncio.sleep(min(self._rng.expovariate(per_s), seconds))
+
+    async def run_clients(self, count: int, seconds: float) -> None:
+        ends_s = self._loop.time() + seconds
+
+        def send_next() -> None:
+            if self._loop.time() < ends_s:
+                self.send(then=send_next)
+
+        for _ in range(count):
+            send_next()
+        await asyncio.sleep(seconds)
+
+    async def drain(self) -> None:
+        async with asyncio.timeout(600):
+            while any(call.ended_s is None for call in self.calls):  # noqa: ASYNC110 - virtual time
+                await asyncio.sleep(0.5)
+
+    def completed(self, owner: str | None = None) -> list[Call]:
+        return [call for call in self.calls if call.ended_s and not call.is_rejected and owner in (None, call.owner)]
+
+    @property
+    def rejected(self) -> list[Call]:
+        return [call for call in self.calls if call.is_rejected]
+
+
+def simulate(main: Callable[[], Awaitable[None]]) -> None:
+    loop = SimLoop()
+    try:
+        loop.run_until_complete(main())
+    finally:
+        loop.close()
+
+
+@pytest.mark.parametrize("owners", [1, 40])
+@pytest.mark.parametrize(("per_s", "size"), [(150, SMALL), (150, MEDIUM), (15, MEDIUM), (15, LARGE), (1.5, LARGE)])
+def test_five_times_the_capacity(per_s: float, size: int, owners: int) -> None:
+    async def main() -> None:
+        server, rng, started_s = Server(per_s, size), random.Random(2), asyncio.get_running_loop().time()
+        quiet = server.offer(per_s / 10 / owners, 20, lambda: "quiet")
+        await asyncio.gather(server.offer(5 * per_s, 20, lambda: str(rng.randrange(owners))), quiet)
+        await server.drain()
+        assert sum(call.ended_s <= started_s + 20 for call in server.completed()) >= 0.85 * per_s * 20
+        assert max(call.latency_s for call in server.completed()) < 10
+        assert max(call.ended_s for call in server.calls) < started_s + 20 + (5 if owners == 1 else 7)
+        assert owners > 1 or all(call.owner != "quiet" for call in server.rejected)
+        await asyncio.sleep(2)
+        afterwards = [server.send("0") for _ in range(int(4 * per_s))]
+        await server.drain()
+        assert not any(call.is_rejected for call in afterwards)
+
+    simulate(main)
+
+
+def test_window_follows_a_cluster_that_becomes_slow() -> None:
+    async def main() -> None:
+        server = Server(300, SMALL)
+        await server.offer(600, 6)
+        server.per_s = 30
+        await server.offer(150, 20)
+        server.calls.clear()
+        await server.offer(150, 5)
+        await server.drain()
+        assert max(call.latency_s for call in server.completed()) < 5
+
+    simulate(main)
+
+
+@pytest.mark.parametrize(("per_s", "size", "count"), [(300, SMALL, 4000), (100, MEDIUM, 1000), (0.05, LARGE, 100)])
+def test_burst_is_served_whole_while_another_client_continues(per_s: float, size: int, count: int) -> None:
+    async def main() -> None:
+        server = Server(per_s, size)
+        for _ in range(count):
+            server.send()
+        await server.offer(per_s / 20, 15, lambda: "other")
+        await asyncio.sleep(10)
+        assert not server.rejected
+        assert server.admission.waiting_count == 0
+
+    simulate(main)
+
+
+def test_three_seconds_of_overload_are_a_burst() -> None:
+    async def main() -> None:
+        server = Server(100, MEDIUM)
+        await server.offer(500, 3)
+        await server.drain()
+        assert not server.rejected
+
+    simulate(main)
+
+
+@pytest.mark.parametrize(("per_s", "size", "clients"), [(200, SMALL, 900), (20, MEDIUM, 200), (1, LARGE, 64)])
+def test_clients_that_wait_for_their_responses_are_never_rejected(per_s: float, size: int, clients: int) -> None:
+    async def main() -> None:
+        server = Server(per_s, size)
+        await server.run_clients(clients, 40)
+        assert not server.rejected
+
+    simulate(main)
+
+
+def test_thousands_of_such_clients_are_an_overload() -> None:
+    async def main() -> None:
+        server = Server(100, SMALL)
+        await server.run_clients(1500, 15)
+        assert max(call.latency_s for call in server.completed()) < 7
+
+    simulate(main)
+
+
+def test_window_grows_to_fill_a_long_network_path() -> None:
+    async def main() -> None:
+        server = Server(1000, MEDIUM, delay_s=0.3)
+        await server.offer(150, 20)
+        assert not server.rejected
+        assert max(call.latency_s for call in server.completed()[-100:]) < 0.5
+
+    simulate(main)
+
+
+def test_slow_clients_delay_neither_each_other_nor_a_fast_one() -> None:
+    async def main() -> None:
+        server = Server(10, LARGE)
+        for _ in range(1000):
+            server.send(client_s=100)
+        await server.offer(100, 10, client_s=100)
+        fast = server.send()
+        await asyncio.sleep(1)
+        assert not server.rejected
+        assert fast.latency_s < 0.5
+
+    simulate(main)
+
+
+def test_waiting_requests_are_bounded_at_the_expense_of_the_largest_owner() -> None:
+    async def main() -> None:
+        server = Server(10, MEDIUM)
+        for number in range(2000):
+            server.send("quiet" if number % 100 == 50 else "busy", held_bytes=MEDIUM)
+        assert server.waiting_max * MEDIUM <= limits.QUEUED_BYTES_MAX
+        assert {call.owner for call in server.rejected} == {"busy"}
+
+    simulate(main)
+
+
+def test_no_request_waits_beyond_the_deadline_of_the_queue() -> None:
+    async def main() -> None:
+        server = Server(0, MEDIUM)
+        for _ in range(900):
+            server.send()
+        await asyncio.sleep(limits.QUEUE_WAIT_S_MAX + 1)
+        assert server.admission.waiting_count == 0
+        assert server.rejected
+
+    simulate(main)
