@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import hashlib
 import logging
-import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from functools import partial
@@ -17,7 +16,7 @@ from typing import Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.environment import LEASE_VARIABLE
+from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.csi.kubernetes import KubernetesError, Object
 from raftfs.csi.provisioner import CLAIMS, VOLUMES, Provisioner
 from raftfs.errors import (
@@ -138,18 +137,15 @@ class ProvisionLoop:
 
     @contextlib.asynccontextmanager
     async def _lease(self) -> AsyncIterator[HeldLease]:
-        """While this is entered, the store rejects all writes of this process once it has lost the lease."""
+        """While this is entered, the store rejects all writes of this task once the lease is lost."""
         cluster = await self._kubernetes.get("/api/v1/namespaces/kube-system")
         assert cluster is not None, "it cannot be deleted"
         owner = f"the driver {self._provisioner.driver} of the Kubernetes cluster {cluster['metadata']['uid']}"
         name = paths.join(self._store.root, f".provisioner-{hashlib.sha256(owner.encode()).hexdigest()[:8]}")
         async with self._store.client.lease(name) as lease:
-            os.environ[LEASE_VARIABLE] = lease.claim  # tokens, quotas and undelete have no argument for a lease
-            try:
+            with writes_fenced_by(lease.claim):  # tokens, quotas and undelete have no argument for a lease
                 await self._store.require_owner(owner)
                 yield lease
-            finally:
-                del os.environ[LEASE_VARIABLE]
 
 
 def explain(error: Exception, root: str) -> str | None:

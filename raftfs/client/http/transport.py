@@ -24,7 +24,6 @@ import aiohttp
 from yarl import URL
 
 from raftfs import limits
-from raftfs.client.environment import LEASE_VARIABLE
 from raftfs.client.http import first_contact, responses
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.cluster_load import ClusterLoad, is_timeout
@@ -37,6 +36,7 @@ from raftfs.client.http.endpoints import (
     classify_endpoint_response,
 )
 from raftfs.client.http.failover import Failover
+from raftfs.client.http.fencing import default_lease_claim
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
@@ -218,7 +218,7 @@ class Transport:
             headers["Authorization"] = f"Bearer {token}"
         if request.mutation:
             headers.setdefault("Idempotency-Key", make_key())
-            if (claim := os.environ.get(LEASE_VARIABLE)) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):
+            if (claim := default_lease_claim()) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):
                 headers.setdefault("Raftfs-Lease", claim)
         if request.body is not None:
             headers.setdefault("Content-Type", "application/octet-stream")

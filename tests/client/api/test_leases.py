@@ -9,6 +9,7 @@ import pytest
 from raftfs import AsyncClient, Client
 from raftfs.client import Transaction
 from raftfs.client.api.open_files import AsyncWriter, Opening
+from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
 
 
@@ -87,3 +88,14 @@ def test_blocking_client_holds_a_lease_in_a_with_block(blocking: Client, folder:
         blocking.lease_release(f"{folder}/job")
     with pytest.raises(InvalidRequest, match="ttl_s"), blocking.lease("job", ttl_s=0.001):
         pass
+
+
+async def test_fenced_block_rejects_calls_without_a_lease_argument(fs: AsyncClient, folder: str) -> None:
+    await fs.mkdir(folder)
+    async with fs.lease(f"{folder}/job") as lease:
+        with writes_fenced_by(lease.claim):
+            await fs.set_quota(folder, files_max=10)
+    with writes_fenced_by(lease.claim), pytest.raises(LeaseLost):
+        await fs.set_quota(folder, files_max=20)
+    assert (await fs.quota(folder)).files_max == 10
+    await fs.set_quota(folder, files_max=30)
