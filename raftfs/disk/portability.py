@@ -1,7 +1,9 @@
 """Platform-specific file functions. Clients run on Linux, macOS and Windows; servers run on Linux and, for development,
 on macOS.
 
-All code compares ``sys.platform`` with a literal, which mypy understands: ``make test`` type-checks each platform.
+All code compares ``sys.platform`` with a literal, which mypy understands: ``make test`` type-checks each platform. The
+platform does not prove that a name exists, though: Python defines only what the C headers of its build had. See
+``tests/repository/test_python_builds.py``.
 """
 
 from __future__ import annotations
@@ -10,10 +12,13 @@ import errno
 import os
 import sys
 import threading
+from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
+_RWF_NOWAIT: Final = 8
 _seek_lock: Final = threading.Lock()
 _thread_state: Final = threading.local()
 
@@ -56,18 +61,51 @@ def read_at(file: int, size: int, start: int) -> bytes:
 def read_from_page_cache(file: int, size: int, start: int) -> bytes:
     """Like ``read_at``, but return fewer bytes or raise BlockingIOError instead of waiting for the disk. Always
     raises it if the platform or the file system cannot tell what is cached."""
-    if sys.platform == "linux" and hasattr(os, "RWF_NOWAIT"):
+    if sys.platform == "linux":
         if len(getattr(_thread_state, "buffer", b"")) < size:  # reusing memory is much faster than allocating it
             _thread_state.buffer = memoryview(bytearray(size))
         buffer = _thread_state.buffer[:size]
         try:
-            return bytes(buffer[: os.preadv(file, [buffer], start, os.RWF_NOWAIT)])
+            if hasattr(os, "RWF_NOWAIT"):
+                count = os.preadv(file, [buffer], start, os.RWF_NOWAIT)
+            else:
+                count = read_nowait_with_libc(file, buffer, start)
+            return bytes(buffer[:count])
         except NotImplementedError:  # the kernel or the C library has no preadv2
             pass
         except OSError as error:
             if error.errno != errno.ENOTSUP:
                 raise
     raise BlockingIOError(errno.EAGAIN, "non-blocking reads are not supported here")
+
+
+def read_nowait_with_libc(file: int, buffer: memoryview, start: int) -> int:
+    """Like ``os.preadv`` with ``RWF_NOWAIT``. A Python that was built for an old C library, such as conda-forge's,
+    lacks that flag even if the machine's library has it."""
+    import ctypes  # imported late, to keep the start of clients fast
+
+    preadv2 = _find_preadv2()
+    if preadv2 is None:
+        raise NotImplementedError("the C library has no preadv2")
+    memory = (ctypes.c_char * 0).from_buffer(buffer)
+    vector = (ctypes.c_size_t * 2)(ctypes.addressof(memory), len(buffer))  # a struct iovec
+    count = preadv2(file, vector, 1, ctypes.c_int64(start), _RWF_NOWAIT)
+    if count < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return count
+
+
+@cache
+def _find_preadv2() -> Callable[..., int] | None:
+    import ctypes
+
+    libc = ctypes.CDLL(None, use_errno=True)
+    for name in ("preadv64v2", "preadv2"):  # musl has only the second, whose offset always has 64 bits there
+        if (function := getattr(libc, name, None)) is not None:
+            function.restype = ctypes.c_ssize_t
+            return cast("Callable[..., int]", function)
+    return None
 
 
 def set_mode(file: int, mode: int) -> None:
