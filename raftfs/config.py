@@ -202,7 +202,7 @@ class ProviderConfig(ConfigModel):
     audiences: list[Annotated[str, Field(min_length=1)]] = []
     """Accepted values of the `aud` claim in the JWTs of workloads. Without it, no JWT is exchanged for a session."""
     ca: _Path | None = None
-    """CA certificate used to verify the provider. Default: the system's CAs."""
+    """CA certificate used to verify the provider, and an `https://` proxy. Default: the system's CAs."""
     keys_file: _Path | None = None
     """File with the provider's public keys (JWKS), for an issuer whose keys the nodes cannot download."""
     client_auth: Literal["auto", "client_secret_basic", "client_secret_post"] = "auto"

@@ -17,6 +17,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError
+from raftfs.outgoing.proxies import tls_proxy_for
 from raftfs.outgoing.sessions import CachingResolver
 
 log = logging.getLogger(__name__)
@@ -40,13 +41,18 @@ class Webhook:
             raise ConfigError("a webhook URL must begin with http:// or https://")
         if token is not None and self._url.user is not None:
             raise ConfigError("a webhook cannot have both a token and a user name in its URL")
+        self._proxy = tls_proxy_for(self._url)
         self._key = None if secret is None else _read_signing_key(secret)
         self._authorization = None if token is None else _read_authorization(token)
 
     async def __aenter__(self) -> Self:
-        timeout, cookies = aiohttp.ClientTimeout(total=_RESPONSE_S_MAX), aiohttp.DummyCookieJar()
-        connector = aiohttp.TCPConnector(resolver=CachingResolver())
-        self._session = aiohttp.ClientSession(connector=connector, timeout=timeout, cookie_jar=cookies, trust_env=True)
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(resolver=CachingResolver()),
+            timeout=aiohttp.ClientTimeout(total=_RESPONSE_S_MAX),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            trust_env=True,
+            proxy=self._proxy,
+        )
         return self
 
     async def __aexit__(self, *_: object) -> None:

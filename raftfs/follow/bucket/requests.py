@@ -6,6 +6,8 @@ import asyncio
 import base64
 import hashlib
 import logging
+import os
+import ssl
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -64,9 +66,9 @@ def provider_error(kind: type[errors.RaftfsError], text: str, operation: str = "
 class Bucket:
     """A client for a bucket, or for a prefix in it (``s3://NAME/PREFIX``). Use it as a context manager.
 
-    ``ca``: a PEM file with the CA of the provider's certificate. ``timeout_s``: the initial read timeout, which doubles
-    whenever it expires. ``options``: arguments for boto3's ``client``, such as ``endpoint_url``; everything else comes
-    from boto3's usual configuration. Raises ConfigError.
+    ``ca``: a PEM file with the CA of the provider's certificate; see ``_trusted_ca_files`` for the default.
+    ``timeout_s``: the initial read timeout, which doubles whenever it expires. ``options``: arguments for boto3's
+    ``client``, such as ``endpoint_url``; everything else comes from boto3's usual configuration. Raises ConfigError.
     """
 
     def __init__(self, url: str, *, ca: str | None = None, timeout_s: float = _TIMEOUT_S, **options: Any) -> None:
@@ -82,7 +84,8 @@ class Bucket:
         self.url = f"{SCHEME}{self.name}/{self.prefix}".rstrip("/")
         self._timeout_s, self._reconnect_lock = timeout_s, threading.Lock()
         try:
-            self._make_client = partial(boto3.session.Session().client, "s3", verify=ca, **options)
+            self._make_client = partial(boto3.session.Session().client, "s3", **options)
+            self._ca_files = _trusted_ca_files(ca)  # the client uses the first
             self._client = self._connect()
         except (BotoCoreError, ValueError) as error:
             raise errors.ConfigError(f"{self.url}: {error}") from None
@@ -101,7 +104,7 @@ class Bucket:
             max_pool_connections=_THREADS, retries={"mode": "standard"}, read_timeout=self._timeout_s,
             request_checksum_calculation="when_required", response_checksum_validation="when_required",
         )  # fmt: skip
-        return self._make_client(config=config)
+        return self._make_client(config=config, verify=self._ca_files[0])
 
     def __enter__(self) -> Self:
         return self
@@ -226,7 +229,7 @@ class Bucket:
 
         timeout_s = self._timeout_s
         try:
-            return request()
+            return self._run_trying_each_ca_file(request)
         except exceptions.ClientError as error:
             raise _translate_error(*_status_and_code(error), f"{self.url}: {error}", operation) from None
         except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError) as error:
@@ -237,7 +240,24 @@ class Bucket:
         except (exceptions.BotoCoreError, ResponseParserError) as error:
             if isinstance(error, exceptions.ReadTimeoutError):
                 self._extend_timeout(timeout_s)
-            raise provider_error(errors.Unavailable, f"{self.url}: {error}", operation) from None
+            advice = "; pass its CA certificate with --to-ca" if _is_untrusted(error) else ""
+            raise provider_error(errors.Unavailable, f"{self.url}: {error}{advice}", operation) from None
+
+    def _run_trying_each_ca_file(self, request: Callable[[], T]) -> T:
+        """boto3 takes only one file of CAs, so switch to the other if the provider's certificate is not trusted."""
+        from botocore.exceptions import SSLError
+
+        client = self._client
+        try:
+            return request()
+        except SSLError as error:
+            if len(self._ca_files) == 1 or not _is_untrusted(error):
+                raise
+        with self._reconnect_lock:
+            if self._client is client:  # otherwise another thread has switched
+                self._ca_files.reverse()
+                self._client = self._connect()
+        return request()
 
     def _extend_timeout(self, expired_s: float) -> None:
         """Double the socket timeout after it has expired. Progress normally resets the timer, but no progress is
@@ -246,6 +266,25 @@ class Bucket:
             if self._timeout_s == expired_s < _TIMEOUT_S_MAX:
                 self._timeout_s *= 2
                 self._client = self._connect()
+
+
+def _trusted_ca_files(ca: str | None) -> list[str | None]:
+    """Return the files whose CAs are trusted. None stands for boto3's choice. Unless the user has configured that, it
+    is a list that comes with boto3, and the system's CAs are trusted too, as for all other connections."""
+    import botocore.session
+
+    is_configured = botocore.session.Session().get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
+    system_file = ssl.get_default_verify_paths().cafile
+    if ca is not None or is_configured or system_file is None:
+        return [ca]
+    return [system_file, None]
+
+
+def _is_untrusted(error: Exception) -> bool:
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
+        cause = cause.__context__
+    return cause is not None
 
 
 def _status_and_code(error: Any) -> tuple[int, str]:

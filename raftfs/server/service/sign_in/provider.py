@@ -17,12 +17,21 @@ from urllib.parse import quote_plus
 import aiohttp
 import msgspec
 from joserfc.jwk import Key
+from yarl import URL
 
 from raftfs import limits
-from raftfs.errors import AuthorizationPending, ConfigError, InvalidJwt, ProviderUnavailable, SignInFailed, TooLarge
+from raftfs.errors import (
+    AuthorizationPending,
+    ConfigError,
+    InvalidJwt,
+    ProviderUnavailable,
+    SignInFailed,
+    TooLarge,
+)
 from raftfs.http.rate_limits import RateLimiter
 from raftfs.models.sign_in import AuthorizationCode, DeviceAuthorization
 from raftfs.net.addresses import in_the_clear
+from raftfs.outgoing.proxies import tls_proxy_for
 from raftfs.outgoing.sessions import CachingResolver, read_body
 from raftfs.server.service.sign_in.claims import Claims, fill_in
 from raftfs.server.service.sign_in.provider_files import KeySet, ProviderFiles, read_provider_files
@@ -302,10 +311,13 @@ class IdentityProvider:
         method, may_use_proxy = "GET" if form is None else "POST", url.startswith("https://")
         connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=tls)
         try:
+            proxy = tls_proxy_for(URL(url)) if may_use_proxy else None
             async with (
                 asyncio.timeout(limits.PROVIDER_REQUEST_S_MAX),
                 aiohttp.ClientSession(connector=connector, trust_env=may_use_proxy, auto_decompress=False) as session,
-                session.request(method, url, data=form, headers=headers, allow_redirects=False) as response,
+                session.request(
+                    method, url, data=form, headers=headers, allow_redirects=False, proxy=proxy
+                ) as response,
             ):
                 body = await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)
                 return _Response(url, response.status, response.content_type, body)
@@ -316,7 +328,7 @@ class IdentityProvider:
             raise self.unavailable(f"the certificate of {url} is not trusted ({reason}): check the key ca") from None
         except aiohttp.ClientResponseError as error:  # its text would include a proxy's password
             raise self.unavailable(f"the request to {url} failed: {quoted(error.message)}") from None
-        except (aiohttp.ClientError, OSError, ValueError, TooLarge) as error:
+        except (aiohttp.ClientError, OSError, ValueError, TooLarge, ConfigError) as error:
             raise self.unavailable(f"the request to {url} failed: {error}") from None
 
     def _decode(self, response: _Response, model: type[T]) -> T:
