@@ -36,6 +36,12 @@ SLOWEST_TESTS = tuple(
     f"tests/{name}"
     for name in ("system/smoke/", "docs/test_documents.py", "mount/test_faults.py", "system/", "dashboard/", "mount/")
 )
+# These install packages from an index, or run foreign clients that may insist on finding CAs.
+SYSTEM_CA_TEST_DIRS = tuple(
+    TESTS_ROOT / name
+    for name in ("deploy", "repository", "system/ecosystem", "system/install", "system/recovery", "system/s3_clients")
+)
+SYSTEM_CA_FILE = os.environ.get("SSL_CERT_FILE")
 # The Makefile's selections.
 QUICK_STAGE = "not cluster and not integration and not deep"
 INTEGRATION_STAGE = "integration and not cluster and not deep"
@@ -85,6 +91,17 @@ def raftfs_client(raftfs_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
         for entry in client.list("/"):
             client.remove(entry.path, recursive=True)
         yield client
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Spare the processes that tests start from loading the system's CAs, which takes each 0.1 s with OpenSSL 3.0."""
+    if not _is_below(item.path, SYSTEM_CA_TEST_DIRS):
+        os.environ["SSL_CERT_FILE"] = os.devnull
+    elif SYSTEM_CA_FILE is None:
+        os.environ.pop("SSL_CERT_FILE", None)
+    else:
+        os.environ["SSL_CERT_FILE"] = SYSTEM_CA_FILE
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
