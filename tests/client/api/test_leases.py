@@ -93,9 +93,10 @@ def test_blocking_client_holds_a_lease_in_a_with_block(blocking: Client, folder:
 async def test_fenced_block_rejects_calls_without_a_lease_argument(fs: AsyncClient, folder: str) -> None:
     await fs.mkdir(folder)
     async with fs.lease(f"{folder}/job") as lease:
-        with writes_fenced_by(lease.claim):
+        claim = lease.claim
+        with writes_fenced_by(claim):
             await fs.set_quota(folder, files_max=10)
-    with writes_fenced_by(lease.claim), pytest.raises(LeaseLost):
+    with writes_fenced_by(claim), pytest.raises(LeaseLost):
         await fs.set_quota(folder, files_max=20)
     assert (await fs.quota(folder)).files_max == 10
     await fs.set_quota(folder, files_max=30)
