@@ -22,6 +22,10 @@ NAMES_REVISION: Final = "Raftfs-Names-Revision"
 """A mount sends the first with a HEAD. The response may then have the store's revision even if the path is missing, the
 inode of its parent, and the revision of a directory's last change of names. Not part of the public API."""
 
+ANCESTORS_REVISION: Final = "Raftfs-Ancestors-Revision"
+"""May be in the response to a HEAD or GET with ``LOOKUP``: no directory above the path has changed its metadata, and
+thus its mode or owner, after this revision."""
+
 OBJECT_LOCK_HEADERS: Final = {
     "mode": "Raftfs-Retention-Mode", "retain_until_ms": "Raftfs-Retain-Until-Ms", "legal_hold": "Raftfs-Legal-Hold",
 }  # fmt: skip

@@ -19,7 +19,7 @@ from raftfs.http.conditions import parse_range
 from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
-from raftfs.net.headers import LOOKUP
+from raftfs.net.headers import ANCESTORS_REVISION, LOOKUP
 from raftfs.revisions import StoreRevision
 from raftfs.server.api.files.mount_lookup import mount_lookup_response
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
@@ -96,7 +96,8 @@ class FastPathReads:
         """Respond from the current state, and return the reads that need chunks. The read gate has admitted them."""
         infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
         files, chunk_reads = self._service.files, []
-        with self._service.reader.transaction():
+        reader = self._service.reader
+        with reader.transaction():
             for call, caller in reads:
                 query = call.request.target.partition("?")[2]
                 revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
@@ -104,12 +105,16 @@ class FastPathReads:
                 try:
                     if (info := infos.get(key)) is None:
                         info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
-                    if call.request.is_head and revision is None and LOOKUP in call.request.headers:
+                    is_lookup = revision is None and LOOKUP in call.request.headers
+                    if call.request.is_head and is_lookup:
                         self._respond_to_mount_lookup(call, info)
                     elif call.request.is_head:
                         self._respond_to_head(call, info, revision)
-                    elif read := _start_get(call, files.open_unchecked(call.request.path, info, revision)):
-                        chunk_reads.append(read)
+                    else:
+                        opened = files.open_unchecked(call.request.path, info, revision)
+                        ancestors = reader.ancestors_revision(call.request.path) if is_lookup else None
+                        if read := _start_get(call, opened, ancestors):
+                            chunk_reads.append(read)
                 except Exception as error:
                     if isinstance(error, NotFound):
                         call.request.bucket_stamp = self._service.bucket_cache.state_of(call.request.path).stamp
@@ -147,7 +152,7 @@ async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_Qu
         yield reads[start : start + _LOOKUPS_AT_ONCE]
 
 
-def _start_get(call: FastPathCall, opened: OpenFile) -> ChunkRead | None:
+def _start_get(call: FastPathCall, opened: OpenFile, ancestors_revision: int | None) -> ChunkRead | None:
     """Respond to a GET or pass it to the slow path, unless it has to read chunks first."""
     request, size = call.request, opened.stat.size
     with suppress(RaftfsError):  # the slow path reports a bad range or a failed condition, and repairs corruption
@@ -158,6 +163,8 @@ def _start_get(call: FastPathCall, opened: OpenFile) -> ChunkRead | None:
             send = partial(call.respond_with_entry, 206 if part else 200, entry)
         else:
             response = file_response(opened, request)
+            if ancestors_revision is not None:
+                response.headers[ANCESTORS_REVISION] = str(ancestors_revision)
             if isinstance(response.body, bytes):
                 _send(call, response, response.body)
                 return None

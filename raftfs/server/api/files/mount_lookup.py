@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raftfs import paths
 from raftfs.errors import NotFound
 from raftfs.http import Request, Response, problem_response
-from raftfs.net.headers import NAMES_REVISION, PARENT_INODE
+from raftfs.net.headers import ANCESTORS_REVISION, NAMES_REVISION, PARENT_INODE
 from raftfs.server.api.files.reading import add_freshness_headers, head_response
 
 if TYPE_CHECKING:
@@ -28,4 +28,5 @@ def mount_lookup_response(reader: Reader, stat: Stat | None, info: ReadInfo, req
     parent = reader.stat(paths.split(request.path)[0])
     if parent is not None and parent.is_directory:
         response.headers[PARENT_INODE] = str(parent.inode)
+    response.headers[ANCESTORS_REVISION] = str(reader.ancestors_revision(request.path))
     return response

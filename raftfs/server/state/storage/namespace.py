@@ -202,6 +202,20 @@ def _find_sql(depth: int) -> str:
     return f"SELECT {columns} FROM {tables} LEFT JOIN version v ON v.inode = {parents[-1]} WHERE {steps}"
 
 
+def ancestors_revision(db: sqlite3.Connection, path: str) -> int:
+    """Return the revision of the newest current version among the existing directories above a normalized path."""
+    query = "SELECT inode, v.rev_from FROM dirent CROSS JOIN version v USING (inode) WHERE parent = ? AND name = ?"
+    inode = ROOT_INODE
+    (newest,) = db.execute("SELECT rev_from FROM version WHERE inode = ?", (inode,)).fetchone()
+    for name in paths.components(path)[:-1]:
+        row = db.execute(query, (inode, name)).fetchone()
+        if row is None:
+            break
+        inode, revision = row
+        newest = max(newest, revision)
+    return int(newest)
+
+
 def add_dirent(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
     db.execute("INSERT INTO dirent VALUES (?, ?, ?, ?)", (parent, name, inode, revision))
 
