@@ -7,6 +7,7 @@ missing=()
 need() { command -v "$1" >/dev/null || missing+=("$2"); }
 need age age
 need bsdtar libarchive-tools
+need busybox busybox
 need caddy caddy
 need chromedriver chromium-driver
 need chromium chromium

@@ -51,7 +51,7 @@ from raftfs.models import (
 from raftfs.models.transactions import AppendOperation, MetadataOperation, TransactionRequest, TransactionResult
 from raftfs.mount.block_download import receive_blocks
 from raftfs.mount.lock_table import LockTarget, RangeLock
-from raftfs.net.headers import LOOKUP, NAMES_REVISION, PARENT_INODE
+from raftfs.net.headers import ANCESTORS_REVISION, LOOKUP, NAMES_REVISION, PARENT_INODE
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.net.upload_names import Owner
@@ -83,11 +83,14 @@ def apply_metadata_changes(metadata: Mapping[str, str], changes: MetadataChanges
 
 
 class EntryAtRevision(NamedTuple):
-    """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` (event loop time)."""
+    """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` and answered at
+    ``received_s`` (event loop time). ``ancestors_revision``: the ``ANCESTORS_REVISION``, if it was reported."""
 
     entry: Entry
     revision: StoreRevision
     sent_s: float = float("-inf")
+    received_s: float = float("-inf")
+    ancestors_revision: StoreRevision | None = None
 
     @classmethod
     def after_write(cls, entry: Entry) -> EntryAtRevision:
@@ -98,12 +101,14 @@ class EntryAtRevision(NamedTuple):
 
 class LookupResult(NamedTuple):
     """The entry at a path, or None. The other fields are None if the server has not reported them: the store's
-    revision, the inode at the parent's path, and for a directory, the revision of its last change of names."""
+    revision, the inode at the parent's path, for a directory, the revision of its last change of names, and the
+    ``ANCESTORS_REVISION``."""
 
     observed: EntryAtRevision | None
     revision: StoreRevision | None = None
     parent_inode: int | None = None
     names_revision: StoreRevision | None = None
+    ancestors_revision: StoreRevision | None = None
 
 
 class PreparedAppend(NamedTuple):
@@ -113,6 +118,17 @@ class PreparedAppend(NamedTuple):
     size: int
     changes: MetadataChanges
     upload: str | None
+
+
+def _parse_ancestors_revision(response: NodeResponse) -> StoreRevision | None:
+    if ANCESTORS_REVISION not in response.headers:
+        return None
+    return StoreRevision(responses.parse_int_header(response.headers, ANCESTORS_REVISION, str(response.url)))
+
+
+def _observe(entry: Entry, revision: StoreRevision, sent_s: float, response: NodeResponse) -> EntryAtRevision:
+    received_s = asyncio.get_running_loop().time()
+    return EntryAtRevision(entry, revision, sent_s, received_s, _parse_ancestors_revision(response))
 
 
 @asynccontextmanager
@@ -134,6 +150,10 @@ class MountClient(AsyncClient):
 
     pinned_revision: StoreRevision | None = None
     """The revision that a point-in-time mount reads; None for the current state."""
+
+    has_fast_lookups = False
+    """True if the last lookup reported the ``ANCESTORS_REVISION``. Such a server needs no ``is_directory`` hint, and
+    reports that revision only without one."""
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:
@@ -157,10 +177,10 @@ class MountClient(AsyncClient):
             revision = self.pinned_revision
             if revision is None:
                 revision = responses.parse_store_revision(response.headers, url)
-            return EntryAtRevision(responses.parse_entry(path, response.headers, url), revision, sent_s)
+            return _observe(responses.parse_entry(path, response.headers, url), revision, sent_s, response)
 
         query = encoding.read_query_params("linearizable", None, self.pinned_revision)
-        return await self._send_head(path, consume, is_directory=is_directory, query=query)
+        return await self._send_head(path, consume, is_directory=is_directory, query=query, headers={LOOKUP: "true"})
 
     async def look_up(self, path: str) -> LookupResult:
         """Return whatever is at a normalized path, together with the facts that spare a mount further requests."""
@@ -173,12 +193,13 @@ class MountClient(AsyncClient):
             revision = responses.parse_store_revision(headers, url)
             observed = parent_inode = names_revision = None
             if response.status != _NOT_FOUND:
-                observed = EntryAtRevision(responses.parse_entry(path, headers, url), revision, sent_s)
+                observed = _observe(responses.parse_entry(path, headers, url), revision, sent_s, response)
             if PARENT_INODE in headers:
                 parent_inode = responses.parse_int_header(headers, PARENT_INODE, url)
             if NAMES_REVISION in headers:
                 names_revision = StoreRevision(responses.parse_int_header(headers, NAMES_REVISION, url))
-            return LookupResult(observed, revision, parent_inode, names_revision)
+            self.has_fast_lookups = ANCESTORS_REVISION in headers
+            return LookupResult(observed, revision, parent_inode, names_revision, _parse_ancestors_revision(response))
 
         try:
             if self.pinned_revision is None and path != paths.ROOT:
@@ -186,6 +207,7 @@ class MountClient(AsyncClient):
                 request = Request("HEAD", target, headers={LOOKUP: "true"}, ok_statuses=_LOOKUP_STATUSES)
                 with suppress(IsADirectory):  # from an older server
                     return await self._transport.send(request, consume)
+                self.has_fast_lookups = False
             entry = await self.read_entry(path, is_directory=path == paths.ROOT)
         except (NotFound, NotADirectory):
             return LookupResult(None, self.pinned_revision)
@@ -202,12 +224,13 @@ class MountClient(AsyncClient):
             if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
                 return None
             revision = responses.parse_store_revision(response.headers, url)
-            return EntryAtRevision(entry, revision, sent_s), data
+            return _observe(entry, revision, sent_s, response), data
 
         if self.pinned_revision is not None:
             return None
         try:
-            return await self._transport.send(Request("GET", encoding.file_url_path(path)), consume)
+            request = Request("GET", encoding.file_url_path(path), headers={LOOKUP: "true"})
+            return await self._transport.send(request, consume)
         except TRANSIENT_ERRORS:
             raise
         except RaftfsError:

@@ -206,6 +206,24 @@ def test_soft_writeback_mount_saves_a_file_after_its_fsync_timed_out(
         assert fs.read("/soft/file") == b"made before the quorum went"
 
 
+def test_slow_close_within_execve_completes(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
+    """Meanwhile, the mount checks whether the caller was killed, and must not wait for ``execve`` to do so."""
+    file = mount().directory / "closed-on-exec"
+    script = f"import os; file = open({str(file)!r}, 'wb', 0); file.write(b'data'); print(flush=True)"
+    script += "; input(); os.execlp('true', 'true')"
+    with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        assert program.stdin is not None
+        assert program.stdout is not None
+        program.stdout.readline()
+        with pause_nodes(cluster, *QUORUM):
+            program.stdin.write(b"\n")
+            program.stdin.flush()
+            with pytest.raises(subprocess.TimeoutExpired):
+                program.wait(1)
+        assert program.wait() == 0
+    assert file.read_bytes() == b"data"
+
+
 def test_soft_mount_returns_errors_without_a_quorum(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
     soft = mount("-o", "soft,timeo=20").directory
     (soft / "file").write_bytes(b"before")

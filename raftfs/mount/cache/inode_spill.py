@@ -37,6 +37,8 @@ class SpilledInode(NamedTuple):
     has_local_mtime: bool
     kernel_cached_s: float
     granted_s: float
+    attributes_cached_s: float
+    old_access_s: float
 
     @classmethod
     def from_inode(cls, node: Inode) -> SpilledInode:
@@ -44,7 +46,7 @@ class SpilledInode(NamedTuple):
             node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
             node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision,
             node.names_revision, node.page_cache_revision, node.names_changed_ns, node.has_local_mtime,
-            node.kernel_cached_s, node.granted_s,
+            node.kernel_cached_s, node.granted_s, node.attributes_cached_s, node.old_access_s,
         )  # fmt: skip
 
     def to_inode(self, parent: Inode | None) -> Inode:
@@ -56,6 +58,8 @@ class SpilledInode(NamedTuple):
         node.has_local_mtime = bool(self.has_local_mtime)
         node.kernel_cached_s, node.kernel_has_attributes = self.kernel_cached_s, True
         node.granted_s = self.granted_s
+        node.attributes_cached_s = self.attributes_cached_s
+        node.old_access_s = self.old_access_s
         return node
 
 

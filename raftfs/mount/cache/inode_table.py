@@ -107,6 +107,18 @@ class InodeTable:
             return None
         return paths.join(self.root_path, "/".join(reversed(names))) if names else self.root_path
 
+    def with_ancestors(self, node: Inode) -> Iterator[Inode]:
+        """Yield an inode and the directories above it, upward. For an unlinked inode, those above its last path."""
+        yield node
+        node = _resolve_merged_inode(node)
+        directory = node.parent
+        if directory is None and node.former_path is not None:
+            directory = self.find(paths.split(node.former_path)[0])
+        while directory is not None:
+            directory = _resolve_merged_inode(directory)
+            yield directory
+            directory = directory.parent
+
     def components_below_mount_root(self, path: str) -> list[str]:
         return paths.components(path)[self._root_depth :]
 

@@ -37,6 +37,15 @@ def file_type_of(entry: Entry, mode: int | None) -> int:
     return kind or (stat.S_IFLNK if entry.content_type == SYMLINK_TYPE else stat.S_IFREG)
 
 
+def _may_forbid_more(before: FileAttributes, after: FileAttributes) -> bool:
+    """Return True unless every user certainly retains all permissions."""
+    if (before.uid, before.gid) != (after.uid, after.gid):
+        return True
+    if before.mode is None or after.mode is None:
+        return before.mode != after.mode
+    return bool(before.mode & ~after.mode or after.mode & ~before.mode & stat.S_ISVTX)
+
+
 class LinkStatOverride(NamedTuple):
     """The inode number to report in the next ``stat`` of the thread that called ``link``; it expires at ``until_s``."""
 
@@ -75,6 +84,7 @@ class Inode:
     __slots__ = (
         "_cached_attributes",
         "alias_ids",
+        "attributes_cached_s",
         "children",
         "children_revision",
         "content",
@@ -101,6 +111,7 @@ class Inode:
         "names_revision",
         "node_id",
         "observed",
+        "old_access_s",
         "open_duplicates",
         "page_cache_revision",
         "parent",
@@ -110,6 +121,7 @@ class Inode:
         "retry_lookup_s",
         "save_errno",
         "st_ino",
+        "uncached_until_s",
         "writers",
     )  # fmt: skip
 
@@ -148,6 +160,12 @@ class Inode:
         # When the kernel was last allowed that, unless they were invalidated since, and for which version (0: several).
         self.granted_s = float("-inf")
         self.granted_revision = FileRevision(0)
+        # Until when the kernel may check permissions against attributes that it was already given, however briefly.
+        self.attributes_cached_s = float("-inf")
+        # The same, for attributes that permit something which another client has forbidden since.
+        self.old_access_s = float("-inf")
+        # Until then, the kernel may not cache its attributes, because a call is being retried after ESTALE.
+        self.uncached_until_s = float("-inf")
         # Its path under that outdated name, or before it was deleted, if known.
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
@@ -259,7 +277,10 @@ class Inode:
         if self.observed.revision == PATH_ONLY_REVISION and observed.entry.inode is not None:
             self.st_ino = observed.entry.inode
         has_changed = observed.entry.revision != self.entry.revision
+        before = self.attributes if has_changed else None
         self.observed, self.is_current = observed, observed.revision >= applied_revision
+        if before is not None and _may_forbid_more(before, self.attributes):
+            self.old_access_s = max(self.old_access_s, self.attributes_cached_s)
         if self.has_local_mtime:
             has_latest_mtime = has_changed and observed.entry.revision > self.names_revision
         else:
@@ -271,10 +292,10 @@ class Inode:
 
     def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges, applied_revision: StoreRevision) -> None:
         """Apply the entry that a save returned. Metadata modified after ``changes`` was sent stays pending."""
-        self.pending_metadata = {
-            name: value for name, value in self.pending_metadata.items() if changes.get(name) != value
-        }
+        unsaved = {name: value for name, value in self.pending_metadata.items() if changes.get(name) != value}
+        self.pending_metadata = changes | unsaved  # so that these do not count as another client's changes
         self.update_entry(observed, applied_revision)
+        self.pending_metadata = unsaved
         if self.names_revision <= observed.revision:
             self.names_changed_ns = 0
         if self.parent is not None:

@@ -75,6 +75,7 @@ class CacheInvalidator:
         if node.observed.revision < event.revision:
             self._mark_stale_and_refresh_if_open(node)
             self._kernel.invalidate_name_and_attributes(node)  # an overwrite may count as another file
+            self._kernel.invalidate_access(node)
         elif not self._kernel.has_only_current_attributes(node):
             self._kernel.invalidate_attributes(node)
         if node is self._tree.root:

@@ -83,6 +83,15 @@ class KernelCache:
             node.retry_lookup_s = float("-inf")
         return ttl_s
 
+    def grant_attributes(self, node: Inode, ttl_s: float) -> float:
+        """Return and record for how much of a reply's ``ttl_s`` the kernel may cache its attributes. Call this for
+        every reply that has attributes."""
+        now_s = _now_s()
+        if now_s < node.uncached_until_s:
+            ttl_s = 0.0
+        node.attributes_cached_s = max(node.attributes_cached_s, now_s + ttl_s)
+        return ttl_s
+
     def _ttl_while_watching_s(self, node: Inode) -> float:
         # ``open`` cannot tell that its path went through an outdated symbolic link.
         if node.parent is None or node.file_type == stat.S_IFLNK:
@@ -128,6 +137,19 @@ class KernelCache:
     def invalidate_attributes(self, node: Inode) -> None:
         self._invalidate_now_and_later(node, includes_name=False)
 
+    def invalidate_access(self, node: Inode) -> None:
+        """Make the kernel's next permission check request an inode's attributes. Unlike ``invalidate_attributes``, this
+        includes the mounted directory and the directories of ``-o writeback``."""
+        if _now_s() < node.attributes_cached_s:
+            self._drop_attributes(node)
+
+    def suspend_caching(self, node: Inode, until_s: float) -> None:
+        """Make every permission check of the kernel request an inode's attributes, until ``until_s``."""
+        node.uncached_until_s = max(node.uncached_until_s, until_s)
+        self.invalidate_access(node)
+        if node is self._tree.root:
+            asyncio.get_running_loop().call_at(until_s, self._recache_root)
+
     def invalidate_name_and_attributes(self, node: Inode) -> None:
         """Make the kernel look up an inode again, because it has changed or may have been replaced."""
         self._invalidate_now_and_later(node, includes_name=_now_s() < node.kernel_cached_s)
@@ -158,6 +180,8 @@ class KernelCache:
 
     def _drop_attributes(self, node: Inode) -> None:
         node.granted_s = float("-inf")
+        node.attributes_cached_s = min(node.attributes_cached_s, _now_s())
+        node.old_access_s = min(node.old_access_s, _now_s())
         self._long_grants.pop(node.node_id, None)
         for node_id in (node.node_id, *node.alias_ids):
             self._invalidate(node_id)

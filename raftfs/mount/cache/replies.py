@@ -87,10 +87,11 @@ def replace_st_ino(attributes: bytes, st_ino: int) -> bytes:
     return abi.ATTRIBUTES.pack(st_ino, *abi.ATTRIBUTES.unpack(attributes)[1:])
 
 
-def lookup_reply(node: Inode, attributes: bytes, ttl_s: float) -> bytes:
-    """Encode a LOOKUP reply, which the kernel caches for ``ttl_s`` seconds, rounded up to its next clock tick."""
-    seconds, rest_ns = divmod(int(ttl_s * _SECOND_NS), _SECOND_NS)
-    return abi.ENTRY_OUT.pack(node.node_id, 0, seconds, seconds, rest_ns, rest_ns) + attributes
+def lookup_reply(node: Inode, attributes: bytes, name_ttl_s: float, attributes_ttl_s: float) -> bytes:
+    """Encode a LOOKUP reply. The kernel rounds the times for which it caches it up to its next clock tick."""
+    name_s, name_ns = divmod(int(name_ttl_s * _SECOND_NS), _SECOND_NS)
+    attributes_s, attributes_ns = divmod(int(attributes_ttl_s * _SECOND_NS), _SECOND_NS)
+    return abi.ENTRY_OUT.pack(node.node_id, 0, name_s, attributes_s, name_ns, attributes_ns) + attributes
 
 
 def encode_attributes_reply(attributes: bytes, ttl_s: float) -> bytes:

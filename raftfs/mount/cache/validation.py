@@ -157,6 +157,11 @@ class CacheValidator:
         was_just_fetched = asyncio.get_running_loop().time() < node.observed.sent_s + self.latency_s
         return was_just_fetched or self.is_validation_fresh()
 
+    def was_just_validated(self, node: Inode) -> bool:
+        """Like ``is_fresh``, but a response about this inode counts for as long as one about the whole cache."""
+        was_just_received = asyncio.get_running_loop().time() < node.observed.received_s + self.latency_s
+        return node.is_current and (was_just_received or self.is_validation_fresh())
+
     def was_current_since(self, node: Inode, since_s: float) -> bool:
         """Return True if the inode is known to have been current at some time after ``since_s``. Sends no request."""
         is_cache_current = self.sent_s >= since_s and self._tree.applied_revision >= self._store_revision

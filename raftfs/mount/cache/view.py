@@ -14,6 +14,7 @@ from weakref import WeakValueDictionary
 from raftfs import paths
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.mount.cache import replies
+from raftfs.mount.cache.access_checks import AccessGuard, PermittedCall
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import Inode, LinkStatOverride, decode_file_name
 from raftfs.mount.cache.kernel_cache import KernelCache
@@ -75,7 +76,9 @@ class CachedView:
         self.permissions = WritePermissions(store, tree, self._invalidate_all_attributes)
         # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
-        self.name_guard, self._prefetcher = StaleNameGuard(), LookupPrefetcher(store, tree, validator)
+        self.name_guard = StaleNameGuard(tree, self.kernel.suspend_caching)
+        self.access_guard = AccessGuard(tree, validator, self.kernel, self.name_guard, self.refresh)
+        self._prefetcher = LookupPrefetcher(store, tree, validator)
         # Called with a directory after a local name change, if the store's format does not record its time.
         self.on_unrecorded_name_change: Callable[[Inode], None] = lambda directory: None
 
@@ -121,7 +124,7 @@ class CachedView:
             return self._record_lookup_and_reply(node, request.pid, now_s)
         if not parent.may_have_child_named(name) and self.validator.is_validation_fresh(_WRITEBACK_TTL_S):
             raise FuseError(errno.ENOENT)
-        return self._look_up_in_store(parent, name, now_s, request.pid)
+        return self._look_up_in_store(parent, name, self.access_guard.begin(request.pid))
 
     def _may_look_up_in_cache(self, node: Inode, thread: int, since_s: float) -> bool:
         if self.name_guard.is_bypassed(node.name) or self.name_guard.may_be_retrying(thread):
@@ -130,18 +133,24 @@ class CachedView:
             return self.validator.is_fresh(node)
         return self.is_usable(node)
 
-    async def _look_up_in_store(self, parent: Inode, name: str, since_s: float, thread: int) -> Reply:
+    async def _look_up_in_store(self, parent: Inode, name: str, call: PermittedCall) -> Reply:
+        thread = call.thread
+        since_s = call.arrived_s
         if is_miss := self._cached_child_if_current(parent, name) is None:
             await self._prefetcher.prefetch_if_due(parent)
             listed = self._cached_child_if_current(parent, name)
             if listed is not None and self._may_look_up_in_cache(listed, thread, since_s):
+                await self.access_guard.validate_ancestors(listed)
+                self.access_guard.reject_lookup_if_outdated(call, parent, name)
                 return self._record_lookup_and_reply(listed, thread, since_s)
         try:
             node = await self.fetch_child(parent, name)
         except FuseError:
+            self.access_guard.reject_lookup_if_outdated(call, parent, name)
             if await self._exists_under_old_parent_path(parent, name) and not is_in_create_syscall(thread):
                 self.name_guard.reject_if_path_is_stale(parent, thread)
             raise
+        self.access_guard.reject_lookup_if_outdated(call, parent, name)
         if is_miss:
             self._prefetcher.note_cache_miss(parent)
         return self._record_lookup_and_reply(node, thread, since_s, self.validator.latency_s)
@@ -169,7 +178,7 @@ class CachedView:
         if self.validator.was_current_since(node, since_s):
             node.name_verified_s = max(node.name_verified_s, since_s)
         if self.name_guard.may_be_retrying(thread):
-            node.retry_lookup_s = since_s
+            self.name_guard.note_retry_lookup(node, thread, since_s)
             return self.reference_and_encode_lookup(node)
         return self.reference_and_encode_lookup(node, max(ttl_s, self.validator.remaining_ttl_s()))
 
@@ -180,7 +189,8 @@ class CachedView:
         ``_grant_kernel_ttl``. ``attributes``: the encoded attributes, if the caller already has them."""
         self.tree.increment_lookup_count(node)
         granted_s = self._grant_kernel_ttl(node, ttl_s, includes_name=True)
-        return replies.lookup_reply(node, attributes or self.pack_attributes(node), granted_s)
+        attributes_s = self.kernel.grant_attributes(node, granted_s)
+        return replies.lookup_reply(node, attributes or self.pack_attributes(node), granted_s, attributes_s)
 
     def invalidate_subtree(self, top: Inode, revision: StoreRevision) -> list[Inode]:
         """Record that a subtree may have unreported changes up to ``revision``. Return its in-memory inodes, which the
@@ -218,6 +228,7 @@ class CachedView:
             known, path = self.tree.child(parent, name), self.child_path(parent, name)
             parent_path = paths.split(path)[0]
             found = await self._look_up_and_note_revision(path)
+            await self._validate_directories_of_lookup(parent, found)
             observed = found.observed
             is_known = observed is not None and known is not None and self.tree.is_same_file(known, observed.entry)
             if not is_known and await self.validator.was_directory_moved_or_removed(
@@ -230,6 +241,13 @@ class CachedView:
                 raise FuseError(errno.ENOENT)
             if observed.revision >= parent.names_revision:  # otherwise the file may have been deleted since
                 return await self.get_or_add(parent, name, observed)
+
+    async def _validate_directories_of_lookup(self, parent: Inode, found: LookupResult) -> None:
+        revision = found.revision if found.ancestors_revision is None else found.ancestors_revision
+        if revision is not None:
+            await self.access_guard.validate_directories(parent, revision)
+        else:  # an older server reports no revision for a missing name
+            await self.access_guard.validate(parent)
 
     async def _look_up_and_note_revision(self, path: str) -> LookupResult:
         sent_s = asyncio.get_running_loop().time()
@@ -296,7 +314,11 @@ class CachedView:
             if asyncio.get_running_loop().time() < override.until_s:
                 attributes = replies.replace_st_ino(self.pack_attributes(node), override.st_ino)
                 return replies.encode_attributes_reply(attributes, 0.0)
-        if self.is_usable(node) or node.is_dirty or self.tree.path(node) is None:
+        if self.access_guard.begin(request.pid).is_rechecking(node):
+            is_usable = self.validator.was_just_validated(node)
+        else:
+            is_usable = self.is_usable(node)
+        if is_usable or node.is_dirty or self.tree.path(node) is None:
             return self._getattr_reply(node, request.pid)
         return self._fetch_attributes_and_reply(node, request.pid)
 
@@ -323,7 +345,7 @@ class CachedView:
 
     def attributes_reply(self, node: Inode, ttl_s: float | None = None) -> bytes:
         """Return a GETATTR or SETATTR reply. ``ttl_s``: see ``_grant_kernel_ttl``."""
-        granted_s = self._grant_kernel_ttl(node, ttl_s, includes_name=False)
+        granted_s = self.kernel.grant_attributes(node, self._grant_kernel_ttl(node, ttl_s, includes_name=False))
         return replies.encode_attributes_reply(self.pack_attributes(node), granted_s)
 
     def pack_attributes(self, node: Inode) -> bytes:
@@ -339,13 +361,12 @@ class CachedView:
             return self.tree.path(node) is not None
         return await self.refresh(node)
 
-    async def confirm_path(self, node: Inode) -> None:
-        """Refetch an inode that a program is about to change by name, unless it was validated a moment ago. The kernel
-        may have used a name that another machine has just moved or replaced, which ``name_guard`` then knows."""
-        if node is self.tree.root or self._has_writeback_ttl(node) or node.is_new:
-            return
-        if not (self.validator.is_validation_fresh() or self.validator.is_fresh(node)):
-            await self.refresh(node)
+    async def validate_directory_access(self, node: Inode) -> None:
+        """Learn the permissions on the path of a directory that is being opened. The mounted directory can be opened
+        without a cluster, after a short timeout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if node is self.tree.root else None):
+                await self.access_guard.validate(node)
 
     async def fetch_small_file(self, node: Inode) -> bytes | None:
         """Fetch and revalidate a small, unopened file in one request. Return the data of the inode's version, or None
@@ -362,8 +383,9 @@ class CachedView:
     async def refresh(self, node: Inode) -> bool:
         """Refetch an inode's entry, following any renames. Return False if the file no longer has a name."""
         while (path := self.tree.path(node)) is not None:
+            needs_hint = node is self.tree.root or not self.store.has_fast_lookups
             try:
-                observed = await self.store.read_entry(path, is_directory=node.is_directory)
+                observed = await self.store.read_entry(path, is_directory=node.is_directory and needs_hint)
             except (NotFound, NotADirectory):
                 await self.detach_unless_moved(node, path)
                 continue

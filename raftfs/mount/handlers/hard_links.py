@@ -44,7 +44,9 @@ class HardLinkHandler:
             raise FuseError(errno.EPERM)
         source, parent = self._tree[abi.LINK.unpack_from(request.body)[0]], self._tree[request.node_id]
         name = decode_file_name(abi.parse_names(request.body, abi.LINK.size)[0])
-        await self._view.confirm_path(source)
+        call = self._view.access_guard.begin(request.pid)
+        await self._view.access_guard.validate(source)
+        self._view.access_guard.reject_if_outdated(call, parent, source)
         for node in (parent, source):
             self._view.name_guard.reject_if_path_is_stale(node, request.pid)
         source.ref_count += 1  # so that the inode follows a remote rename

@@ -48,13 +48,18 @@ class MetadataHandlers:
             self._tree.release(node)
 
     @asynccontextmanager
-    async def rejecting_stale_names(self, node: Inode, thread: int) -> AsyncIterator[None]:
-        """Guard an attribute change: raise FuseError (ESTALE), once, if the kernel may have reached the file through a
-        stale name. Open files and directories are exempt, because the kernel does not retry calls on a descriptor."""
-        is_by_name = not node.ref_count if node.is_directory else node.content is None
+    async def rejecting_stale_calls(self, node: Inode, thread: int, *, names_path: bool = False) -> AsyncIterator[None]:
+        """Guard an attribute change: raise FuseError (ESTALE), once, if the kernel may have used a stale name or old
+        permissions. Open files and directories are exempt, because the kernel does not retry calls on a descriptor.
+        ``names_path``: the request shows that the call is not one of those."""
+        call = self._view.access_guard.begin(thread)
+        is_by_name = _is_closed(node)
+        if is_by_name or names_path:
+            await self._view.access_guard.validate(node)
         if is_by_name:
-            await self._view.confirm_path(node)
             self._view.name_guard.reject_if_path_is_stale(node, thread)
+        if is_by_name or names_path:
+            self._view.access_guard.reject_if_outdated(call, node)
         yield
         if is_by_name and self._tree.path(node) is None:  # the store has another file there, which is still unchanged
             self._view.name_guard.reject_if_path_is_stale(node, thread)
@@ -88,7 +93,11 @@ class MetadataHandlers:
     def get_xattr(self, request: FuseRequest) -> Reply:
         size, _ = abi.GET_XATTR.unpack_from(request.body)
         (name,) = abi.parse_names(request.body, abi.GET_XATTR.size)
-        return _xattr_reply(size, xattrs.get_xattr_value(self._tree[request.node_id].metadata, name))
+        node = self._tree[request.node_id]
+        value = xattrs.get_xattr_value(node.metadata, name)
+        if _is_closed(node):  # the mount may have a newer value than the mode that the kernel has checked
+            self._view.access_guard.reject_if_outdated(self._view.access_guard.begin(request.pid), node)
+        return _xattr_reply(size, value)
 
     async def list_xattrs(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
@@ -106,15 +115,20 @@ class MetadataHandlers:
         used = sum(len(key.encode()) + len((value or "").encode()) for key, value in after.items())
         if used > limits.METADATA_BYTES_MAX - _RESERVED_BYTES or len(after) > limits.METADATA_KEYS_MAX - _RESERVED_KEYS:
             raise FuseError(errno.ENOSPC)
-        async with self.rejecting_stale_names(node, request.pid):
+        async with self.rejecting_stale_calls(node, request.pid):
             await self.change_metadata(node, changes)
         return b""
 
     async def remove_xattr(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
-        async with self.rejecting_stale_names(node, request.pid):
+        async with self.rejecting_stale_calls(node, request.pid):
             await self.change_metadata(node, xattrs.metadata_changes_for_removexattr(node.metadata, request.body[:-1]))
         return b""
+
+
+def _is_closed(node: Inode) -> bool:
+    """Return True if no program has the inode open, so that every call on it names a path."""
+    return not node.ref_count if node.is_directory else node.content is None
 
 
 def _xattr_reply(size: int, value: bytes) -> bytes:

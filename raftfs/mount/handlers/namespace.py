@@ -54,6 +54,18 @@ class NamespaceHandlers:
         self._view.name_guard.reject_if_path_is_stale(directory, request.pid)
         return directory
 
+    def _reject_create_if_stale(self, directory: Inode, thread: int) -> None:
+        """The lookup of the new name has just validated the directory's path and permissions."""
+        self._view.name_guard.reject_if_path_is_stale(directory, thread)
+        self._view.access_guard.reject_if_outdated(self._view.access_guard.begin(thread), directory)
+
+    def _inode_checked_for_removal(self, directory: Inode, name: str) -> Inode:
+        """Return the lowest inode that decides who may remove a name. With the sticky bit, the file's owner matters."""
+        child = self._tree.child(directory, name)
+        if child is not None and replies.file_mode(directory, self._view.owner) & stat.S_ISVTX:
+            return child
+        return directory
+
     # Creating
 
     async def _create_file(
@@ -62,10 +74,9 @@ class NamespaceHandlers:
     ) -> Inode:  # fmt: skip
         """Create a file of any type except a directory, and return its inode. Raise AlreadyExists if the name is taken.
         ``is_exclusive``: the caller must be certain that no other program created the file."""
-        if stat.S_ISSOCK(mode):  # the kernel does not retry ``bind`` after ESTALE
-            parent = self._tree[request.node_id]
-        else:
-            parent = self._get_directory_unless_stale(request.node_id, request)
+        parent = self._tree[request.node_id]
+        if not stat.S_ISSOCK(mode):  # the kernel does not retry ``bind`` after ESTALE
+            self._reject_create_if_stale(parent, request.pid)
         new_metadata = {**(metadata or {}), **new_mark(), **self._new_metadata(request, parent, mode)}
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_for_deferred_journal(self._view.child_path(parent, name)) if is_free else None
@@ -155,7 +166,8 @@ class NamespaceHandlers:
         node.ref_count += 1  # keeps the inode in the table until the kernel has a reference
         try:
             if flags & os.O_TRUNC:
-                await self._files.truncate_on_open(node, clears_set_id_bits=True)
+                opened = await self._files.open_and_truncate(node, flags, request.pid, clears_set_id_bits=True)
+                return self._view.reference_and_encode_lookup(node) + opened
             return self._view.reference_and_encode_lookup(node) + self._files.open_inode(node, flags)
         finally:
             self._tree.release(node)
@@ -176,7 +188,8 @@ class NamespaceHandlers:
     async def mkdir(self, request: FuseRequest) -> Reply:
         mode, _ = abi.MAKE_DIRECTORY.unpack_from(request.body)
         name = decode_file_name(abi.parse_names(request.body, abi.MAKE_DIRECTORY.size)[0])
-        parent = self._get_directory_unless_stale(request.node_id, request)
+        parent = self._tree[request.node_id]
+        self._reject_create_if_stale(parent, request.pid)
         new_metadata = self._new_metadata(request, parent, stat.S_IFDIR | stat.S_IMODE(mode))
         if self._writeback.can_defer_create(parent, name):
             node = await self._writeback.create_deferred(parent, name, "directory", new_metadata)
@@ -204,7 +217,12 @@ class NamespaceHandlers:
         return await self._remove(request, is_directory=True)
 
     async def _remove(self, request: FuseRequest, *, is_directory: bool) -> Reply:
+        call = self._view.access_guard.begin(request.pid)
         parent, name = self._get_directory_unless_stale(request.node_id, request), decode_file_name(request.body[:-1])
+        if not _is_unsaved(parent, name):
+            checked = self._inode_checked_for_removal(parent, name)
+            await self._view.access_guard.validate(checked)
+            self._view.access_guard.reject_if_outdated(call, checked)
         node = parent.children.get(name)
         if node is not None:
             await self._writeback.wait_for_save(node)  # if the store rejects the file, it is removed locally
@@ -291,7 +309,7 @@ class NamespaceHandlers:
         if flags & ~(_NO_REPLACE | _EXCHANGE):
             raise FuseError(errno.EINVAL)
         old, new = map(decode_file_name, abi.parse_names(request.body, names_offset))
-        await self._reject_if_source_is_stale(old, request)
+        await self._reject_rename_if_stale(request, old, self._tree[target], new)
         parent, target_parent = (
             self._get_directory_unless_stale(request.node_id, request),
             self._get_directory_unless_stale(target, request),
@@ -349,11 +367,18 @@ class NamespaceHandlers:
                 await self._detach_removed_inode(existing, target_path)
         return b""
 
-    async def _reject_if_source_is_stale(self, name: str, request: FuseRequest) -> None:
-        """The kernel looks up the target of a rename again, but may take the source from its cache."""
-        if (source := self._tree.child(self._tree[request.node_id], name)) is not None:
-            await self._view.confirm_path(source)
-            self._view.name_guard.reject_if_path_is_stale(source, request.pid)
+    async def _reject_rename_if_stale(self, request: FuseRequest, old: str, target_parent: Inode, new: str) -> None:
+        """The kernel may take the source from its cache. It looks up the target again, which validates a free name."""
+        guard = self._view.access_guard
+        call = guard.begin(request.pid)
+        parent = self._tree[request.node_id]
+        source = self._tree.child(parent, old) or parent
+        target = self._inode_checked_for_removal(target_parent, new)
+        await guard.validate(source)
+        if target_parent is not parent and self._tree.child(target_parent, new) is not None:
+            await guard.validate(target)
+        guard.reject_if_outdated(call, source, target)
+        self._view.name_guard.reject_if_path_is_stale(source, request.pid)
 
     def _note_renamed(self, top: Inode, revision: StoreRevision) -> None:
         self._view.kernel.note_local_rename(top)
@@ -373,6 +398,10 @@ class NamespaceHandlers:
         except FuseError:
             now = None
         return (now and now.is_directory) != (known and known.is_directory)
+
+
+def _is_unsaved(directory: Inode, name: str) -> bool:
+    return name in directory.children and directory.children[name].is_new
 
 
 def _rename_transaction(source: str, target: str, moved: Inode, existing: Inode | None, flags: int) -> Transaction:

@@ -27,11 +27,11 @@ from raftfs.mount.content.unsaved_files import UnsavedCopyStore
 from raftfs.mount.content.write_errors import WriteErrorTracker
 from raftfs.mount.disk_cache.cache import DiskCache
 from raftfs.mount.handlers.metadata import MetadataHandlers
+from raftfs.mount.handlers.redirections import RedirectionTracker
 from raftfs.mount.kernel import abi, errnos
 from raftfs.mount.kernel.abi import FuseRequest, SetattrFlag
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.kernel.mapped_pages import PAGE_WRITEBACK_INTERVAL_S
-from raftfs.mount.kernel.thread_status import has_output_redirected_to
 from raftfs.mount.locking import sqlite_files
 from raftfs.mount.locking.file_locks import LockManager, is_unlock_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS, MetadataChanges
@@ -65,21 +65,18 @@ class OpenFiles:
         metadata: MetadataHandlers,
         writeback: Writeback,
         unsaved: UnsavedCopyStore,
-        mount_point: Path,
         disk_cache: DiskCache | None,
         budget: Budget,
     ) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._locks, self._metadata, self._writeback = locks, metadata, writeback
         self._unsaved = unsaved
-        self._mount_point = mount_point
         self._disk_cache = disk_cache
         self._budget = budget
         self._spill_space = SpillSpace(budget.temp_size)
         # The ``content`` of every inode that has one, which counts as one reference in ``Inode.ref_count``.
         self._contents: dict[Inode, FileContent] = {}
-        # Handles that were opened with O_TRUNC, until the first of their descriptors is closed.
-        self._truncating_handles: set[int] = set()
+        self.redirections = RedirectionTracker()
         # Programs that run on this machine, by the handle that the kernel keeps open until they exit.
         self._running_programs: dict[int, Inode] = {}
         # An upper bound on the unsaved bytes in memory: the last count, plus everything written since.
@@ -102,8 +99,11 @@ class OpenFiles:
     async def open(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
         flags, open_flags = abi.OPEN.unpack_from(request.body)
+        permitted = self._view.access_guard.begin(request.pid)
         call, fetched = self._view.name_guard.inspect_open_syscall(node, request.pid), None
-        if not node.is_dirty:
+        if node.is_dirty:
+            await self._view.access_guard.validate(node)
+        else:
             should_fetch = not (
                 _is_writable_open(flags) or node.ref_count or node.page_cache_revision == node.entry.contents_revision
             )
@@ -111,7 +111,9 @@ class OpenFiles:
                 data = await self._view.fetch_small_file(node)
                 fetched = None if data is None else (node.entry.contents_revision, data)
             has_name = await self._view.revalidate(node, call.started_s)
+            await self._view.access_guard.validate_ancestors(node)
             self._view.name_guard.reject_open_if_stale(node, call, has_name=has_name)
+        self._view.access_guard.reject_if_outdated(permitted, node)
         if fetched is not None:
             self._ensure_content(node).cache_version_data(*fetched)
         if not flags & os.O_TRUNC:
@@ -120,17 +122,25 @@ class OpenFiles:
             raise FuseError(errno.ETXTBSY)  # for O_RDONLY, the kernel checks this only after the truncation
         node.ref_count += 1  # an unlinked file keeps its truncation only while it counts as open
         try:
-            await self.truncate_on_open(node, clears_set_id_bits=bool(open_flags & abi.OPEN_KILL_SUIDGID))
-            return self.open_inode(node, flags)
+            clears_set_id_bits = bool(open_flags & abi.OPEN_KILL_SUIDGID)
+            return await self.open_and_truncate(node, flags, request.pid, clears_set_id_bits=clears_set_id_bits)
         finally:
             self._tree.release(node)
 
-    async def truncate_on_open(self, node: Inode, *, clears_set_id_bits: bool) -> None:
-        """Empty a file for O_TRUNC. This is saved like a write, so that an overwrite makes a single version."""
-        flags = SetattrFlag.HANDLE
+    async def open_and_truncate(self, node: Inode, flags: int, thread: int, *, clears_set_id_bits: bool) -> bytes:
+        """Open a file with O_TRUNC. This is saved like a write, so that an overwrite makes a single version."""
+        writers = node.writers
+        earlier_descriptors = await self.redirections.count_earlier_descriptors(node, thread)
+        valid = SetattrFlag.HANDLE
         if clears_set_id_bits:
-            flags |= SetattrFlag.KILL_PRIVILEGES
-        await self.resize(node, 0, flags)
+            valid |= SetattrFlag.KILL_PRIVILEGES
+        await self.resize(node, 0, valid)
+        is_counted = node.writers <= writers  # otherwise the program has opened it again meanwhile
+        reply = self.open_inode(node, flags)
+        if _is_writable_open(flags) and is_counted and earlier_descriptors is not None:
+            handle, _, _ = abi.OPEN_OUT.unpack(reply)
+            self.redirections.note_truncation(node, handle, thread, earlier_descriptors)
+        return reply
 
     def open_inode(self, node: Inode, flags: int) -> bytes:
         """Open a file, and return the OPEN reply with its new handle."""
@@ -146,8 +156,7 @@ class OpenFiles:
         handle = next(self._next_handles)
         if _is_writable_open(flags):
             self._errors.add_writer(node, handle)
-        if flags & os.O_TRUNC:
-            self._truncating_handles.add(handle)
+            self.redirections.note_writable_open(node)
         if flags & abi.OPEN_FOR_EXEC:
             self._running_programs[handle] = node
         if flags & os.O_ACCMODE == os.O_RDWR:
@@ -179,7 +188,7 @@ class OpenFiles:
         node = self._tree[request.node_id]
         self._mappable_handles.pop(handle, None)
         self._running_programs.pop(handle, None)
-        self._truncating_handles.discard(handle)
+        self.redirections.note_release(node, handle)
         try:
             if self._locks.handle_holds_lock(node, handle):
                 await self._save_before_unlock(node)
@@ -341,8 +350,8 @@ class OpenFiles:
         if not can_copy or source.is_dirty or length < limits.CHUNK_BYTES:
             raise FuseError(errno.EOPNOTSUPP)
         await self._prepare_to_modify_file(node, offset + length)
-        (entry, revision, _) = source.observed
-        await self._ensure_content(node).insert_remote(offset, length, Slice(entry.path, start, length, revision))
+        part = Slice(source.entry.path, start, length, source.observed.revision)
+        await self._ensure_content(node).insert_remote(offset, length, part)
         return abi.WRITE_OUT.pack(length, 0)
 
     # Saving
@@ -353,12 +362,10 @@ class OpenFiles:
         node = self._tree[request.node_id]
         if node in self._contents:
             self._contents[node].mark_append_complete(request.pid)
-        is_redirection = handle in self._truncating_handles and self._is_shell_redirection(node, request.pid)
-        self._truncating_handles.discard(handle)
         try:
             if self._locks.process_holds_lock(node, owner):
                 await self._save_before_unlock(node)
-            elif is_redirection:
+            elif await self.redirections.can_skip_save(node, handle, request.pid):
                 pass  # closing the duplicate saves the truncation together with the data
             elif not node.is_new or self._writeback.is_deferred_sqlite_journal(node):
                 await self.save(node)
@@ -366,15 +373,6 @@ class OpenFiles:
             await self._locks.release_process_locks(node, owner)
         self._errors.raise_if_failed(handle)
         return b""
-
-    def _is_shell_redirection(self, node: Inode, thread: int) -> bool:
-        """Return True if a thread has duplicated the descriptor of an emptied file to its standard output or error. For
-        `command > file`, a shell does that and closes the original before anything is written."""
-        path = self._tree.path(node)
-        if node.size or path is None or not node.is_dirty:
-            return False
-        local_path = self._mount_point.joinpath(*self._tree.components_below_mount_root(path))
-        return has_output_redirected_to(thread, local_path)
 
     async def fsync(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]

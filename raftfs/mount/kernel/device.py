@@ -58,6 +58,7 @@ class FuseDevice:
         os.set_blocking(self.descriptor, False)
         self._is_mounted = True
         self._mount_info = _read_mount_info(real_path)
+        self.st_dev = os.makedev(0, self._mount_info[1])  # FUSE has no major number
         self.helper_process = StatHelperProcess(directory, self._mount_info[1])
 
     def write_back_mapped_pages(self, *, is_needed: bool) -> None:

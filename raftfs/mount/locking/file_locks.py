@@ -143,12 +143,13 @@ class LockManager:
             self._format_checked_s = now_s
         if (file := self._files.get(_file_key(node))) is not None and file.target.inode is None:
             return file.target
-        path, (entry, revision, _) = self._tree.path(node), node.observed
+        path = self._tree.path(node)
+        entry = node.entry
         if entry.inode is None and path is None:  # deleted before it was saved, so no other machine knows it
             return LockTarget(paths.join(self._lease_name(), str(node.node_id)))
         if entry.inode is None or not self._can_lock_by_inode:
             return LockTarget(path or entry.path)
-        return LockTarget(path or entry.path, entry.inode, revision)
+        return LockTarget(path or entry.path, entry.inode, node.observed.revision)
 
     async def getlk_reply(self, node: Inode, request: FuseRequest) -> bytes:
         call, target = _parse_lock_call(request), await self.resolve_lock_target(node)

@@ -284,6 +284,18 @@ def test_removed_file_is_missing_while_its_name_cannot_expire(
         wait_until("the removal", lambda: size_of(file) is None)
 
 
+def test_fstat_of_a_path_descriptor_succeeds_while_its_name_cannot_expire(
+    place: SharedDirectory, mount: ProxiedMount, file: Path
+) -> None:
+    handle = os.open(file, os.O_PATH)
+    try:
+        with frozen(wait_until("the process that expires names", mount.expiry_pid)):
+            place.fs.remove(f"{place.path}/folder/file")
+            wait_until("the removal", lambda: os.fstat(handle).st_nlink == 0)
+    finally:
+        os.close(handle)
+
+
 @pytest.mark.deep
 def test_expiry_resumes_after_its_process_is_killed(place: SharedDirectory, mount: ProxiedMount, file: Path) -> None:
     with file.open("rb"):

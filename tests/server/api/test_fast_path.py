@@ -110,11 +110,25 @@ async def test_mount_lookup_reports_the_parent_and_the_last_change_of_names(tmp_
         assert (folder.revision, folder.names_revision) == (revision, file.revision)
         inode = folder.observed.entry.inode
         assert (await fs.look_up("/folder/file")).parent_inode == inode
-        assert await fs.look_up("/folder/missing") == (None, revision, inode, None)
-        assert await fs.look_up("/folder/file/below") == (None, revision, None, None)
+        assert await fs.look_up("/folder/missing") == (None, revision, inode, None, folder.observed.entry.revision)
+        assert await fs.look_up("/folder/file/below") == (None, revision, None, None, file.revision)
         async with MountClient(both.slow_url, direct=False) as slow:  # responds like an older server
-            assert await slow.look_up("/folder/missing") == (None, None, None, None)
-            assert (await slow.look_up("/folder"))[1:] == (revision, None, None)
+            assert await slow.look_up("/folder/missing") == (None, None, None, None, None)
+            assert (await slow.look_up("/folder"))[1:] == (revision, None, None, None)
+
+
+async def test_mount_reads_report_the_last_change_of_an_ancestor(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both, MountClient(both.fast_url, direct=False) as fs:
+        await fs.write("/a/b/file", b"data", parents=True)
+        for ancestor in ("/a/b", "/a", "/"):
+            changed = (await fs.set_metadata(ancestor, {"mode": "16832"})).revision
+            await fs.write("/a/b/file", b"newer")
+            await fs.write("/a/sibling", b"")
+            small = await fs.read_small_file("/a/b/file")
+            assert small is not None
+            assert small[0].ancestors_revision == changed
+            assert (await fs.read_entry("/a/b/file")).ancestors_revision == changed
+            assert (await fs.look_up("/a/b/missing")).ancestors_revision == changed
 
 
 async def test_bounded_reads_at_a_revision_are_identical_on_both_paths(tmp_path: Path) -> None:
