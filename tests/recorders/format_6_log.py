@@ -135,6 +135,24 @@ def record_sequences(log: Recorder) -> None:
     log.must(c.SkipCounters(log.machine.revision))
 
 
+def record_limits_of_credentials(log: Recorder) -> None:
+    """Create more dependent keys, descendants and policies than ``SMALL_LIMITS`` allows."""
+    creator = 0
+    for number in range(5):
+        name = f"generation-{number}"
+        create = c.TokenCreate(name, [c.Grant("admin", "/")], name.encode().ljust(32))
+        if log.do(create, token=creator).code is not c.Code.CREATED:
+            break
+        creator = log.reader.token(name=name).id
+    parent = log.reader.token(name="generation-0").id
+    for number in range(8):
+        name = f"dependent-{number}"
+        key = c.CreateDependentKey(name, name.encode().ljust(32), "s" * 40, expires_ms=DAY_MS + number)
+        log.do(replace(key, is_temporary=number >= 3), token=parent)
+        log.do(c.SetAccessPolicy(c.AccessPolicy(name, "{}", [])))
+    log.do(c.TokenRevoke("generation-0", descendants=True))
+
+
 def record_revoked_token(log: Recorder) -> None:
     """Repeat the last command of each type with a token that does not exist."""
     envelopes = [c.decode_envelope(data) for entry in log.entries for data in entry.commands]
@@ -180,6 +198,7 @@ def record(path: Path, seed: int, rounds: int, **rules: Any) -> None:
             for focus in PHASES:
                 record_phase(log, commands, focus)
             record_recovery(log)
+        record_limits_of_credentials(log)
         record_revoked_token(log)
         log.wait(8 * DAY_MS)  # withheld versions and ended policies expire
         log.entries[-1].rows = hash_rows(log.path)

@@ -301,8 +301,8 @@ def test_recorded_format_5_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("variant", "rules", "state_hash"),
     [
-        ("", {}, "729af1e82856d48cd563535ad7840d17b2ac7f281ee6df1f81b64a3143e8e203"),
-        ("small-limits", SMALL_LIMITS, "7b609caca3442b431fdae84ac1df7190965bd2c6f3b31ad7202276a562e323dc"),
+        ("", {}, "5f006b67d40072046075398ec90f49f6c41acf7096da38b97772268599e4d578"),
+        ("small-limits", SMALL_LIMITS, "5ec6b21ca2a570274dc5994b45134e8f99a9d8a94087ac1a49f71a24080e548e"),
     ],
     ids=["real-limits", "small-limits"],
 )
