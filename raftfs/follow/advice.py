@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Self
 
 from raftfs import paths
 from raftfs.client import AsyncClient
+from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
 from raftfs.models.replication import FailedPath, FollowStatus, Marker
 
@@ -230,13 +231,18 @@ def target_promoted_later_error(request: FollowArgs, source: FollowStatus, targe
     )
 
 
+def _without_advice(error: StorageFull) -> str:
+    """The node's own advice has a command without an endpoint, which would show another cluster."""
+    return error.detail.removesuffix(f". {FULL_DISK_ADVICE}")
+
+
 def _capacity_hint(target: str) -> str:
     return f"{_format_command('cluster', 'capacity', '--endpoint', target)} shows how to free space on it"
 
 
 def target_full_error(request: FollowArgs, error: StorageFull) -> StorageFull:
     return StorageFull(
-        f"the target is full ({error.detail}). {_capacity_hint(request.target)}, and "
+        f"the target is full ({_without_advice(error)}). {_capacity_hint(request.target)}, and "
         f"{request.once_command('--delete-before')} applies the source's deletions first"
     )
 
@@ -245,7 +251,7 @@ def too_full_to_promote_error(target: AsyncClient, snapshot: str | None, error: 
     url = _endpoints_argument(target)
     delete = f"{_format_command('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
     return StorageFull(
-        f"the target is too full to undo an unfinished change ({error.detail}). "
+        f"the target is too full to undo an unfinished change ({_without_advice(error)}). "
         f"{delete * bool(snapshot)}{_capacity_hint(url)}. Then repeat "
         f"{_format_command('replicate', 'promote', '--to', url)}"
     )

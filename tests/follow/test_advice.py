@@ -257,9 +257,17 @@ async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operat
 
 
 async def free_space_after_deletion(clusters, site, path: str) -> None:
-    """The fake disk does not count bytes, so free its space once the file is deleted and history is disabled."""
-    while await site.exists(path) or (await site.cluster_settings()).history_age_s:  # noqa: ASYNC110
+    """The fake disk does not count bytes, so free its space once the file is deleted."""
+    while await site.exists(path):  # noqa: ASYNC110
         await asyncio.sleep(0.01)
+    clusters.set_full(site, False)
+
+
+async def free_space_after_snapshot_deletion(clusters, site) -> None:
+    """Likewise, once a snapshot has been created and deleted again."""
+    for is_awaited in (True, False):
+        while bool(await site.snapshot_list()) != is_awaited:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
     clusters.set_full(site, False)
 
 
@@ -284,7 +292,7 @@ async def test_advice_frees_space_for_a_promotion(operator, clusters):
     await interrupt_large_change(a, b, "/d")
     clusters.set_full(b)
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        tasks.create_task(free_space_after_deletion(clusters, b, "/d/x1"))
+        tasks.create_task(free_space_after_snapshot_deletion(clusters, b))
         await operator.fail_and_resolve(None, b, "--promote", saying="too full")
     assert (await read_files(b)).keys() == {"/d/large"}
     assert not (await read_status(b)).is_read_only

@@ -85,6 +85,7 @@ async def test_command_reports_skipped_files_and_failback_tolerates_them(sites):
     assert (code, json.loads(output)["failed_files"]) == (1, 3)
     _, output = await run_cli("--endpoint", standby.options.endpoints[0], "doctor")
     assert "not replicated: 3 files (" in output
+    assert "wrote 5.0 MiB" in output, "a standby can be checked too"
     code, output = await run_cli("follow", *to, "--promote")
     assert (code, "NOT replicated: 3 files in" in output) == (0, True)
     await source.write("/late", b"late")

@@ -22,7 +22,7 @@ TARGETS = (
     "/v1/cluster/doctor", "/v1/cluster/members", "/v1/cluster/settings", "/v1/configuration", "/v1/dirs/",
     "/v1/dirs/bucket", "/v1/files/bucket/0", "/v1/follow", "/v1/history-policies", "/v1/history/bucket/0", "/v1/leases",
     "/v1/lifecycle", "/v1/object-lock", "/v1/people", "/v1/quotas", "/v1/quotas/bucket", "/v1/shares", "/v1/snapshots",
-    "/v1/tokens", "/v1/uploads", "/v1/whoami",
+    "/v1/cluster/usage", "/v1/tokens", "/v1/uploads", "/v1/whoami",
 )  # fmt: skip
 OBJECTS = 60
 

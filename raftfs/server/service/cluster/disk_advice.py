@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.wording import describe_duration, human_bytes
-
-if TYPE_CHECKING:
-    from raftfs.config import NodeConfig
 
 
 class SharedFiles(NamedTuple):
@@ -39,10 +36,11 @@ _ADVICE: Final = {
 }
 
 
-def advise(sizes: Counter[str], shared: SharedFiles, config: NodeConfig) -> list[str]:
+def advise(sizes: Counter[str], shared: SharedFiles, collection_s: float) -> list[str]:
     """Return advice for the largest use, and then for each other one that is a substantial part of the disk. If the
-    largest can be freed without losing stored files, no step is advised that loses any."""
-    collection = describe_duration(round(1000 * (config.chunk_grace_s + config.collect_period_s)))
+    largest can be freed without losing stored files, no step is advised that loses any. ``collection_s``: how long
+    garbage stays."""
+    collection = describe_duration(round(1000 * collection_s))
     advice: list[str] = []
     uses = sizes.most_common()
     if uses[0][0] in _HARMLESS_TO_FREE:

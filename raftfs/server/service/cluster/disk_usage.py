@@ -108,7 +108,9 @@ class DiskUsageMeter:
             return MemberUsage(id=me, unknown="it is still measuring; ask again in a minute")
         advice = []
         if self._is_low_on_space:
-            advice = disk_advice.advise(latest.sizes, latest.shared_files, self._context.config)
+            config = self._context.config
+            collection_s = config.chunk_grace_s + config.collect_period_s
+            advice = disk_advice.advise(latest.sizes, latest.shared_files, collection_s)
         return MemberUsage(
             id=me,
             uses=[DiskUse(kind=kind, label=label, bytes=latest.sizes[kind]) for kind, label in _LABELS.items()],
