@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import asyncio
 
-from raftfs import AsyncClient, LifecycleRule, paths
+from raftfs import AsyncClient, Client, LifecycleRule, errors, paths
+from raftfs.revisions import StoreRevision
+
+
+def is_pruned(fs: Client, revision: StoreRevision) -> bool:
+    try:
+        fs.stat("/", revision=revision)
+    except errors.Pruned:
+        return True
+    return False
 
 
 async def prune_old_versions(fs: AsyncClient, *files: str) -> None:

@@ -17,6 +17,7 @@ from raftfs import LocalCluster
 from tests.mount.conftest import MountProcess, SharedDirectory, skip_unless_mountable
 from tests.support.clusters import wait_until
 from tests.support.http_requests import send
+from tests.support.pruning import is_pruned
 from tests.support.seeds import choose_seed
 
 pytestmark = pytest.mark.cluster
@@ -158,12 +159,21 @@ def test_parts_that_were_uploaded_and_then_truncated_are_discarded(place: Shared
     wait_until("the deletion of the uploads", lambda: not count_uploads(), 60)
 
 
-def test_copied_range_is_saved_even_if_its_source_is_erased_first(place: SharedDirectory) -> None:
+@pytest.mark.deep
+def test_copied_range_is_saved_even_if_its_source_is_pruned_first(tmp_path: Path) -> None:
+    skip_unless_mountable()
     data = os.urandom(5 * _MIB)
-    revision = place.fs.write(f"{place.path}/source", data).revision
-    with (place.here / "copy").open("wb", buffering=0) as target:
-        with (place.here / "source").open("rb") as source:
-            assert os.copy_file_range(source.fileno(), target.fileno(), len(data), 0, 0) == len(data)
-        place.fs.remove(f"{place.path}/source")
-        place.fs.forget(f"{place.path}/source", revision)
-    assert place.fs.read(f"{place.path}/copy") == data
+    with LocalCluster(nodes=1, collect_period_s=0.1) as cluster, cluster.client() as fs:
+        fs.cluster_configure({"history_age_s": 0})
+        fs.write("/source", data)
+        mounted = MountProcess(tmp_path / "mount", cluster.url)
+        try:
+            with (mounted.directory / "copy").open("wb", buffering=0) as target:
+                with (mounted.directory / "source").open("rb") as source:
+                    assert os.copy_file_range(source.fileno(), target.fileno(), len(data), 0, 0) == len(data)
+                revision = fs.revision()
+                fs.remove("/source")
+                wait_until("pruning", lambda: is_pruned(fs, revision))
+        finally:
+            mounted.stop()
+        assert fs.read("/copy") == data

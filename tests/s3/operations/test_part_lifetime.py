@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from raftfs import Slice, errors, limits
-from raftfs.revisions import StoreRevision
+from raftfs import Slice, limits
 from tests.s3.conftest import Endpoint, run_endpoint
 from tests.s3.test_store_failures import failing_gateway
 from tests.support.clusters import wait_until
+from tests.support.pruning import is_pruned
 
 LARGE = 2 * limits.CHUNK_BYTES + 1000
 
@@ -48,17 +48,6 @@ def complete(s3: Any, upload: dict[str, str], etag: str, **options: str) -> Any:
     )
 
 
-def wait_until_pruned(endpoint: Endpoint, revision: StoreRevision) -> None:
-    def is_pruned() -> bool:
-        try:
-            endpoint.fs.stat("/", revision=revision)
-        except errors.Pruned:
-            return True
-        return False
-
-    wait_until("pruning", is_pruned, 30)
-
-
 @pytest.mark.parametrize(
     ("size", "is_patched", "copied", "options"),
     [
@@ -84,7 +73,7 @@ def test_copied_part_outlives_its_source_and_that_bucket(
     revision = endpoint.fs.revision()
     endpoint.fs.remove(path)
     s3.delete_bucket(Bucket=f"{bucket}-source")
-    wait_until_pruned(endpoint, revision)
+    wait_until("pruning", lambda: is_pruned(endpoint.fs, revision))
     complete(s3, upload, etag)
     assert s3.get_object(Bucket=bucket, Key="target")["Body"].read() == data[copied or slice(None)]
     wait_until("the deletion of the parts", lambda: not upload_names(endpoint, bucket))

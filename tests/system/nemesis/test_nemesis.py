@@ -50,8 +50,11 @@ def test_nemesis_catches_a_broken_node(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("name", "leak"), [("leaked_uploads", "unfinished uploads"), ("leaked_chunks", "no file or")])
 def test_nemesis_catches_a_leak(name: str, leak: str, tmp_path: Path) -> None:
-    report = _run(tmp_path, ("kill", "break-connections"), 20, BROKEN / f"{name}.py", 1)
-    assert any(leak in one for one in report.complaints), report.complaints
+    for seed in range(1, 6):  # a fault has to interrupt a large write
+        report = _run(tmp_path, ("kill", "break-connections"), 20, BROKEN / f"{name}.py", seed)
+        if any(leak in one for one in report.complaints):
+            return
+    pytest.fail("five runs did not catch it")
 
 
 def test_nemesis_catches_a_gateway_that_skips_the_read_barrier(tmp_path: Path) -> None:
