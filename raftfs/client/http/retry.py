@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from contextvars import ContextVar
-from typing import Final
+from typing import Final, NoReturn
 
 from raftfs import limits
 from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
@@ -111,6 +111,13 @@ class RetryState:
         # A certificate error is permanent unless the files were just renewed, so try each endpoint twice.
         untrusted = self._tls_failures >= 2 * self._endpoint_count
         return stalled or untrusted
+
+    def give_up(self, failure: AttemptFailure) -> NoReturn:
+        """Raise the final error. If it replaces that of the last attempt, it has that one as its cause."""
+        error = self.final_error(failure)
+        if failure.__cause__ is None and error is not failure.error:
+            raise error from failure.error
+        raise error from failure.__cause__
 
     def final_error(self, failure: AttemptFailure) -> RaftfsError:
         """Return the error with which the call fails. For a write, it says whether the write may have been applied."""

@@ -179,8 +179,7 @@ class Transport:
             can_replay = request.body is None or request.body.can_replay
             repeatable = can_replay and not retries.is_exhausted and delay_s < deadline.left_s(loop.time())
             if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
-                final = retries.final_error(last)
-                raise final from last.__cause__ or (None if final is last.error else last.error)
+                retries.give_up(last)
             failover.record_failure(endpoint, failed_urls)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
