@@ -15,7 +15,7 @@ from multidict import CIMultiDict
 
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
 from raftfs.http.admission.policy import ApiAdmissionPolicy, RequestClass
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.routes import ROUTES
 from raftfs.s3.admission import S3AdmissionPolicy
 from raftfs.server.frontend.upstream import Upstream

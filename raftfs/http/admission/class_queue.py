@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 from raftfs.http.admission.overload_detector import OverloadDetector
 from raftfs.http.admission.policy import RequestClass
-from raftfs.http.admission.ticket import Ticket
 from raftfs.http.admission.window import Window
+from raftfs.http.admission_ticket import Ticket
 from raftfs.limits import ADMISSION_CHECK_S, ADMISSION_LATENCY_S, BURST_WAIT_S, OVERLOADED_WAIT_S, QUEUE_WAIT_S_MAX
 
 log = logging.getLogger(__name__)

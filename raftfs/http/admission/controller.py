@@ -14,7 +14,7 @@ from raftfs.errors import Overloaded
 from raftfs.http import header_names
 from raftfs.http.admission.class_queue import ClassQueue
 from raftfs.http.admission.policy import AdmissionPolicy, RequestClass
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.http11 import encode_response
 from raftfs.http.monitoring.metrics import HttpMetrics
 from raftfs.http.proxies import Headers

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from raftfs.http.admission.policy import WindowBounds
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.limits import (
     ADMISSION_CHECK_S,
     ADMISSION_COUNTED_OVERLOADED_S,

@@ -22,7 +22,7 @@ from aiohttp.http_exceptions import LineTooLong
 from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS, has_stopped_sending, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import ConnectionOwner

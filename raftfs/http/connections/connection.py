@@ -19,7 +19,7 @@ from multidict import istr
 
 from raftfs.errors import Overloaded, Unavailable
 from raftfs.http import chunked_body
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.body_collector import BodyCollector
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer

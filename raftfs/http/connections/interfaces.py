@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from raftfs.http.admission.controller import AdmissionController
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.dispatcher import RequestDispatcher
 from raftfs.http.fast_path import FastPathCall, FastPathWriter

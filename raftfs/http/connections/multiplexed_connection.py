@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 from multidict import CIMultiDict
 
-from raftfs.http.admission.ticket import Ticket
+from raftfs.http.admission_ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS
 from raftfs.http.connections.interfaces import ConnectionOwner, RequestServer
