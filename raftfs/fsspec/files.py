@@ -28,8 +28,7 @@ class DiscardOnErrorMixin:
 
     def __exit__(self: Any, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is not None:
-            with contextlib.suppress(ValueError):  # the block has closed the file itself
-                self.discard()
+            self.discard()
         self.close()
 
 
@@ -109,8 +108,7 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         self._is_committed = True
 
     def discard(self) -> None:
-        """Discard everything that was written. The file in the store stays as it was. Raises ValueError if the data
-        was already committed."""
+        """Discard everything that was written. The file in the store stays as it was. Committed data stays."""
         if self._writer is not None:
             self.closed = True
             sync(self.fs.loop, self._writer.abort)

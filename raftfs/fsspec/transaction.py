@@ -16,7 +16,7 @@ from typing import Final, Self
 from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
-from raftfs.client.api.open_files import ModeLetter, too_late_to_discard
+from raftfs.client.api.open_files import ModeLetter
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
@@ -132,9 +132,8 @@ class SpooledFile:
             raise ValueError(f"{self.path} is closed, or its transaction has ended")
 
     async def abort(self) -> None:
-        if self._is_added:
-            raise too_late_to_discard(self.path)
-        self.discard_buffer()
+        if not self._is_added:
+            self.discard_buffer()
 
     def discard_buffer(self) -> None:
         self.closed = True

@@ -65,6 +65,17 @@ async def test_transaction_ends_when_its_commit_starts_and_can_be_committed_agai
     assert await fs.read(folder) == b"aa"
 
 
+async def test_transaction_without_a_block_can_be_extended_after_a_failed_commit(fs: AsyncClient, folder: str) -> None:
+    tx = Transaction()
+    tx.require(folder)
+    with pytest.raises(PreconditionFailed):
+        await fs.commit(tx)
+    await fs.mkdir(folder)
+    tx.write(f"{folder}/a", b"a")
+    await fs.commit(tx)
+    assert await fs.read(f"{folder}/a") == b"a"
+
+
 @pytest.mark.parametrize("mode", ["wb", "w", "ab", "w+b"])
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_blocking_writer(blocking: Client, folder: str, mode: Any, is_stored: bool) -> None:
@@ -76,8 +87,7 @@ def test_blocking_writer(blocking: Client, folder: str, mode: Any, is_stored: bo
     for name, arguments in {"write": [data], "writelines": [[data]], "flush": [], "truncate": [0], "seek": [0]}.items():
         with pytest.raises(ValueError, match="closed"):
             getattr(file, name)(*arguments)
-    with pytest.raises(ValueError, match="already closed") if is_stored else contextlib.nullcontext():
-        file.abort()
+    file.abort()  # as in a `finally` clause
     file.close()
     assert blocking.exists(folder) == is_stored
 
@@ -87,7 +97,7 @@ async def test_async_files(fs: AsyncClient, folder: str, mode: Any) -> None:
     await fs.write(folder, b"a")
     async with fs.open(folder, mode) as file:
         pass
-    for _, call in public_calls(file, {"data": b"a", "size": 1, "offset": 0}, without=("close", "tell")):
+    for _, call in public_calls(file, {"data": b"a", "size": 1, "offset": 0}, without=("close", "abort", "tell")):
         with pytest.raises(ValueError, match="closed"):
             await call()
 

@@ -23,8 +23,7 @@ def test_closed_file(fs: RaftfsFileSystem, folder: str, options: dict[str, str],
         for file in (stored, discarded):
             with pytest.raises(ValueError, match="closed"):
                 file.write(data)
-        with pytest.raises(ValueError, match="already closed"):
-            stored.discard()
+        stored.discard()  # as in a `finally` clause
     assert fs.ls(folder, detail=False) == [f"{folder}/stored"]
 
 

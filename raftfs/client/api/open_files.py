@@ -230,10 +230,8 @@ class AsyncWriter(_OpenFile):
             raise
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
-        ``close`` has already stored the file."""
-        if self.entry is not None:
-            raise too_late_to_discard(self.entry.path)
+        """Discard everything that was written. The file in the store is left unchanged. After a successful
+        ``close``, nothing is left to discard, so this may be called in a ``finally`` clause."""
         self._has_failed = False
         self._cancel()
         if self._upload_task is not None:
@@ -245,18 +243,12 @@ class AsyncWriter(_OpenFile):
         if self._upload_task is not None:
             self._upload_task.cancel()
 
-    async def _close_after_error(self) -> None:
-        if self.entry is None:
-            await self.abort()
+    _close_after_error = abort
 
     def __del__(self) -> None:
         if not self.closed and self._buffer:
             message = "a raftfs file was never closed, so the data written to it is discarded"
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
-
-
-def too_late_to_discard(path: str) -> ValueError:
-    return ValueError(f"cannot discard the data of {path}, because the file was already closed")
 
 
 class AsyncTextReader(_OpenFile):
@@ -314,12 +306,10 @@ class AsyncTextWriter(_OpenFile):
         await self._writer.close()
 
     async def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
-        ``close`` has already stored the file."""
+        """Discard everything that was written. The file in the store is left unchanged."""
         await self._writer.abort()
 
-    async def _close_after_error(self) -> None:
-        await self._writer._close_after_error()
+    _close_after_error = abort
 
 
 F = TypeVar("F", bound=_OpenFile)

@@ -76,7 +76,7 @@ class Transaction:
         self.revision_floor: StoreRevision | None = None if asked is None else asked.revision_floor
         # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
-        self._has_ended = False  # its block has ended, or its commit has started
+        self._has_ended = False  # its block has ended, or its commit is running or has succeeded
 
     def __repr__(self) -> str:
         state = "not done" if self.result is None else f"done at revision {self.result.revision}"
@@ -318,8 +318,16 @@ class TransactionMixin(BaseClientMixin):
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> TransactionResult:
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
-        ``transaction``. Nothing can be added to it afterwards, but it can be committed again."""
+        ``transaction``. Once that has succeeded, nothing can be added to it, but it can be committed again."""
+        had_ended = asked._has_ended
         asked._end()
+        try:
+            return await self._commit(asked, lease, timeout)
+        except BaseException:
+            asked._has_ended = had_ended  # the caller may amend it and try again
+            raise
+
+    async def _commit(self, asked: Transaction, lease: HeldLease | None, timeout: float | None) -> TransactionResult:
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,

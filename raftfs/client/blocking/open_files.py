@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from raftfs import limits
-from raftfs.client.api.open_files import AsyncReader, AsyncWriter, too_late_to_discard
+from raftfs.client.api.open_files import AsyncReader, AsyncWriter
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.models import Entry
@@ -209,8 +209,6 @@ class RawWriter(io.RawIOBase):
 
     def abort(self, *, wait: bool = True) -> None:
         """Discard everything that was written. ``wait``: block until the upload has stopped."""
-        if self.entry is not None:
-            raise too_late_to_discard(self.name)
         if self.closed:
             return
         super().close()
@@ -254,12 +252,12 @@ class _AtomicWriteMixin(io.IOBase):
         super().close()
 
     def abort(self) -> None:
-        """Discard everything that was written. The file in the store is left unchanged. Raises ValueError if
-        ``close`` has already stored the file."""
+        """Discard everything that was written. The file in the store is left unchanged. After a successful
+        ``close``, nothing is left to discard, so this may be called in a ``finally`` clause."""
         self._below.abort()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
-        if kind is not None and not self.closed:
+        if kind is not None:
             self.abort()
         self.close()
 
