@@ -323,7 +323,8 @@ async def test_upload_fails_if_the_local_file_is_modified(
     scripted.play(modify_and_drop, upload_offset(None), entry(201))
     with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
         await quick.put(path, "/f")
-    assert not scripted.seen[-1].is_complete
+    assert not any(seen.is_complete for seen in scripted.seen if seen.method == "PUT")
+    assert scripted.seen[-1].method == "DELETE", "no later put can resume the upload of a file that has changed"
 
 
 async def test_outcome_stays_unknown_if_the_file_changes_before_the_retry(

@@ -95,6 +95,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     return [
         *((query,) for query in without_arguments),
         (Reader.is_prune_due, now_ms),
+        (Reader.has_uploads,),
         (Reader.has_expired_uploads, now_ms),
         (Reader.snapshot_overdue_ms, now_ms),
         (Reader.is_token_valid, 1, now_ms),
