@@ -405,7 +405,7 @@ class Writeback:
         if (parent := node.parent) is not None:
             if self._tree.has_format_6:  # the store's time of this change replaces the local one
                 self._tree.note_name_change(parent, observed.revision, None)
-                parent.is_current = False  # its entry lacks that time even if it is from the same transaction
+                parent.note_times_outdated()  # its entry lacks that time even if it is from the same transaction
             else:
                 parent.names_revision = max(parent.names_revision, observed.revision)
         if node.content is None:

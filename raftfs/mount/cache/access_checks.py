@@ -71,7 +71,7 @@ class AccessGuard:
         no request if they were validated a moment ago. It also reveals a stale name to ``StaleNameGuard``."""
         if node.is_new:
             return
-        if not self._validator.was_just_validated(node):
+        if not self._validator.was_access_just_validated(node):
             await self._refresh(node)
         await self.validate_ancestors(node)
 
@@ -96,7 +96,7 @@ class AccessGuard:
     def _may_be_outdated(self, directory: Inode, revision: StoreRevision) -> bool:
         if directory.is_new or _now_s() > directory.attributes_cached_s + LOOKUP_TO_USE_S:
             return False
-        if not directory.is_current:
+        if not directory.is_access_current:
             return directory.observed.revision < max(revision, self._tree.applied_revision)
         return max(directory.observed.revision, self._tree.applied_revision) < revision
 

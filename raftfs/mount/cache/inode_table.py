@@ -164,7 +164,7 @@ class InodeTable:
             return
         directory.names_changed_ns = time_ns
         if time_ms is None:
-            directory.is_current = False
+            directory.note_times_outdated()
 
     def get_add_or_replace(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the known inode under this name if it is the observed file; otherwise replace it with a new inode."""

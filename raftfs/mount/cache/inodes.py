@@ -83,6 +83,7 @@ class Inode:
 
     __slots__ = (
         "_cached_attributes",
+        "_is_current",
         "alias_ids",
         "attributes_cached_s",
         "children",
@@ -93,7 +94,7 @@ class Inode:
         "granted_revision",
         "granted_s",
         "has_local_mtime",
-        "is_current",
+        "is_access_current",
         "is_moved_out",
         "is_new",
         "kernel_cached_s",
@@ -135,7 +136,9 @@ class Inode:
         # The store's inode number, which survives renames, or one that the mount has assigned.
         self.st_ino = node_id if observed.entry.inode is None else observed.entry.inode
         # False if the store may have a newer entry than ``observed``.
-        self.is_current = True
+        self._is_current = True
+        # Like ``is_current``, for the mode, owner and group. A change of a directory's names does not affect them.
+        self.is_access_current = True
         # True from its creation with ``-o writeback`` until it is saved, deleted or discarded.
         self.is_new = False
         # The errno that saving reports after the store has permanently rejected the file; otherwise 0.
@@ -204,6 +207,18 @@ class Inode:
 
     def __repr__(self) -> str:
         return f"<Inode {self.node_id}, {self.entry.path!r} at revision {self.observed.revision}>"
+
+    @property
+    def is_current(self) -> bool:
+        return self._is_current
+
+    @is_current.setter
+    def is_current(self, is_current: bool) -> None:
+        self._is_current = self.is_access_current = is_current
+
+    def note_times_outdated(self) -> None:
+        """Record that the store has a later time for this directory's last change of names."""
+        self._is_current = False
 
     @property
     def entry(self) -> Entry:

@@ -58,6 +58,8 @@ class CacheValidator:
         self.latency_s = _FRESH_S_MIN
         # Until then, ``_store_revision`` counts as current for names and attributes.
         self._fresh_until_s = float("-inf")
+        # The same, without the renewals of the trust. One of them may have overlapped a change before any call.
+        self._fresh_for_calls_until_s = float("-inf")
         # The responses whose revisions the watch has not reached yet, oldest first.
         self._unreached: deque[_Response] = deque(maxlen=_UNREACHED_MAX)
         # Until then, the cache lacks no change that is older than ``_TRUST_S``.
@@ -111,14 +113,17 @@ class CacheValidator:
         self._own_changes[first] = last
         self._advance_applied_revision(self._tree.applied_revision)
         self._store_revision = max(self._store_revision, StoreRevision(last))
-        self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.latency_s)
+        self._fresh_for_calls_until_s = asyncio.get_running_loop().time() + self.latency_s
+        self._fresh_until_s = max(self._fresh_until_s, self._fresh_for_calls_until_s)
 
-    def note_store_revision(self, revision: StoreRevision, sent_s: float) -> None:
+    def note_store_revision(self, revision: StoreRevision, sent_s: float, *, is_renewal: bool = False) -> None:
         """Record the store's revision from the response to a request that was sent at ``sent_s``."""
         now_s = asyncio.get_running_loop().time()
         self._store_revision, self.sent_s = max(self._store_revision, revision), max(self.sent_s, sent_s)
         self.latency_s = min(max(_FRESH_S_MIN, now_s - sent_s), _FRESH_S_MAX)
         self._fresh_until_s = max(self._fresh_until_s, now_s + self.latency_s)
+        if not is_renewal:
+            self._fresh_for_calls_until_s = now_s + self.latency_s
         self._has_failed = False
         self._unreached.append(_Response(revision, sent_s))
         self._extend_trust()
@@ -157,10 +162,12 @@ class CacheValidator:
         was_just_fetched = asyncio.get_running_loop().time() < node.observed.sent_s + self.latency_s
         return was_just_fetched or self.is_validation_fresh()
 
-    def was_just_validated(self, node: Inode) -> bool:
-        """Like ``is_fresh``, but a response about this inode counts for as long as one about the whole cache."""
-        was_just_received = asyncio.get_running_loop().time() < node.observed.received_s + self.latency_s
-        return node.is_current and (was_just_received or self.is_validation_fresh())
+    def was_access_just_validated(self, node: Inode) -> bool:
+        """Return True if a call has validated an inode's permissions a moment ago, so that a series of calls needs no
+        additional requests. Sends no request."""
+        now_s = asyncio.get_running_loop().time()
+        is_cache_fresh = now_s < self._fresh_for_calls_until_s and self._tree.applied_revision >= self._store_revision
+        return node.is_access_current and (is_cache_fresh or now_s < node.observed.received_s + self.latency_s)
 
     def was_current_since(self, node: Inode, since_s: float) -> bool:
         """Return True if the inode is known to have been current at some time after ``since_s``. Sends no request."""
@@ -220,7 +227,7 @@ class CacheValidator:
     async def _fetch_revision(self) -> None:
         try:
             observed = await self._store.read_entry(self._tree.root_path, is_directory=True)
-            self.note_store_revision(observed.revision, observed.sent_s)
+            self.note_store_revision(observed.revision, observed.sent_s, is_renewal=True)
         except RaftfsError:  # for example, the token was revoked
             self._has_failed = True
             self.end_trust()
