@@ -66,6 +66,15 @@ class AccessGuard:
 
     # Learning
 
+    def needs_fetch_for_getattr(self, node: Inode, thread: int) -> bool:
+        """Return True if a thread's GETATTR may be a permission check of a retry, unless it follows its lookup."""
+        call = self.begin(thread)
+        if call.rejection is None or not call.is_rechecking(node):
+            return False
+        follows_lookup = node.node_id in call.rejection.looked_up and self._name_guard.may_be_retrying(thread)
+        call.rejection.looked_up.discard(node.node_id)
+        return not follows_lookup
+
     async def validate(self, node: Inode) -> None:
         """Learn the permissions on an inode's path, for a call that reads nothing from the store by itself. This sends
         no request if they were validated a moment ago. It also reveals a stale name to ``StaleNameGuard``."""

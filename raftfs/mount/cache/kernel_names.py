@@ -38,12 +38,13 @@ LOOKUP_TO_USE_S: Final = 1.0
 class Rejection(NamedTuple):
     """A thread's last ESTALE, and the inode that caused it. ``rechecked``: node ID -> until when the kernel has to
     request that inode's attributes for every permission check, which this thread then gets from the store. The record
-    is needed until ``until_s``."""
+    is needed until ``until_s``. ``looked_up``: those that it has just got from the store with a lookup."""
 
     at_s: float
     until_s: float
     node_id: int
     rechecked: dict[int, float]
+    looked_up: set[int]
 
 
 class OpenSyscallInfo(NamedTuple):
@@ -131,6 +132,7 @@ class StaleNameGuard:
         node.retry_lookup_s = since_s
         if (rejection := self._recent_rejection(thread)) is not None:
             self._recheck(node, rejection)
+            rejection.looked_up.add(node.node_id)
 
     def _recheck(self, node: Inode, rejection: Rejection) -> None:
         rejection.rechecked[node.node_id] = rejection.until_s
@@ -199,7 +201,7 @@ class StaleNameGuard:
         self._rejections = {one: last for one, last in self._rejections.items() if now_s <= last.until_s}
         earlier = self._rejections[thread].rechecked if thread in self._rejections else {}  # thread 0 is many threads
         rechecked = {node_id: until_s for node_id, until_s in earlier.items() if until_s > now_s}
-        rejection = self._rejections[thread] = Rejection(now_s, now_s + for_s, cause.node_id, rechecked)
+        rejection = self._rejections[thread] = Rejection(now_s, now_s + for_s, cause.node_id, rechecked, set())
         for node in reached:
             for component in self._tree.with_ancestors(node):
                 self._recheck(component, rejection)

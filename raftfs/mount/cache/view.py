@@ -314,7 +314,7 @@ class CachedView:
             if asyncio.get_running_loop().time() < override.until_s:
                 attributes = replies.replace_st_ino(self.pack_attributes(node), override.st_ino)
                 return replies.encode_attributes_reply(attributes, 0.0)
-        is_usable = self.is_usable(node) and not self.access_guard.begin(request.pid).is_rechecking(node)
+        is_usable = not self.access_guard.needs_fetch_for_getattr(node, request.pid) and self.is_usable(node)
         if is_usable or node.is_dirty or self.tree.path(node) is None:
             return self._getattr_reply(node, request.pid)
         return self._fetch_attributes_and_reply(node, request.pid)

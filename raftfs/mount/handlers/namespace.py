@@ -222,6 +222,7 @@ class NamespaceHandlers:
         if not _is_unsaved(parent, name):
             checked = self._inode_checked_for_removal(parent, name)
             await self._view.access_guard.validate(checked)
+            self._view.name_guard.reject_if_path_is_stale(parent, request.pid)
             self._view.access_guard.reject_if_outdated(call, checked)
         node = parent.children.get(name)
         if node is not None:

@@ -264,7 +264,7 @@ def test_mounted_directory_was_made_private(place: SharedDirectory, mount: Laggi
 def test_truncate_by_path_of_a_file_that_is_being_written(place: SharedDirectory, mount: LaggingMount) -> None:
     with open(FILE, "r+b", buffering=0) as writer, cached(place, mount):
         writer.write(b"unsaved")
-        place.fs.set_metadata(f"{place.path}/{FILE}", access(stat.S_IFREG | 0o700))
+        place.fs.set_metadata(f"{place.path}/outer", access(stat.S_IFDIR | 0o700))
         assert_only_ada_may(FILE_CALLS["truncate"], BOB)
         with as_user(BOB, TEAM):
             writer.truncate(2)  # a descriptor retains its permissions
