@@ -206,8 +206,9 @@ def test_soft_writeback_mount_saves_a_file_after_its_fsync_timed_out(
         assert fs.read("/soft/file") == b"made before the quorum went"
 
 
+@pytest.mark.deep
 def test_slow_close_within_execve_completes(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
-    """Meanwhile, the mount checks whether the caller was killed, and must not wait for ``execve`` to do so."""
+    """Meanwhile, the mount checks whether the caller was killed, for which older kernels can make it wait."""
     file = mount().directory / "closed-on-exec"
     script = f"import os; file = open({str(file)!r}, 'wb', 0); file.write(b'data'); print(flush=True)"
     script += "; input(); os.execlp('true', 'true')"

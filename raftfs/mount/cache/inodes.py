@@ -149,27 +149,8 @@ class Inode:
         self.children: dict[str, Inode] = {}
         # The kernel's references: one per lookup reply, minus those returned with FORGET.
         self.lookup_count = 0
-        # When a program last looked up its name, and the last time that the store certainly had it under that name.
-        self.looked_up_s = 0.0
-        self.name_verified_s = float("-inf")
-        # When a retry after ESTALE looked up its name, unless the kernel was allowed to cache the name since.
-        self.retry_lookup_s = float("-inf")
-        # Until when the kernel may have its present name cached.
-        self.kernel_cached_s = float("-inf")
-        # When the mount learned that a cached name was outdated, and until when the kernel may have used that name.
-        self.name_lost_s = self.name_stale_s = float("-inf")
-        # True if the kernel was allowed to cache its attributes since ``open`` last invalidated them.
-        self.kernel_has_attributes = False
-        # When the kernel was last allowed that, unless they were invalidated since, and for which version (0: several).
-        self.granted_s = float("-inf")
-        self.granted_revision = FileRevision(0)
-        # Until when the kernel may check permissions against attributes that it was already given, however briefly.
-        self.attributes_cached_s = float("-inf")
-        # The same, for attributes that permit something which another client has forbidden since.
-        self.old_access_s = float("-inf")
-        # Until then, the kernel may not cache its attributes, because a call is being retried after ESTALE.
-        self.uncached_until_s = float("-inf")
-        # Its path under that outdated name, or before it was deleted, if known.
+        self._init_kernel_cache_state()
+        # Its path under an outdated name that the kernel has cached, or before it was deleted, if known.
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
         self.is_moved_out = False
@@ -204,6 +185,28 @@ class Inode:
         self.page_cache_revision = FileRevision(0)
         # The entry and pending changes from which ``attributes`` was last computed, and the result.
         self._cached_attributes: tuple[Entry | None, MetadataChanges, FileAttributes] = (None, {}, FileAttributes())
+
+    def _init_kernel_cache_state(self) -> None:
+        # When a program last looked up its name, and the last time that the store certainly had it under that name.
+        self.looked_up_s = 0.0
+        self.name_verified_s = float("-inf")
+        # When a retry after ESTALE looked up its name, unless the kernel was allowed to cache the name since.
+        self.retry_lookup_s = float("-inf")
+        # Until when the kernel may have its present name cached.
+        self.kernel_cached_s = float("-inf")
+        # When the mount learned that a cached name was outdated, and until when the kernel may have used that name.
+        self.name_lost_s = self.name_stale_s = float("-inf")
+        # True if the kernel was allowed to cache its attributes since ``open`` last invalidated them.
+        self.kernel_has_attributes = False
+        # When the kernel was last allowed that, unless they were invalidated since, and for which version (0: several).
+        self.granted_s = float("-inf")
+        self.granted_revision = FileRevision(0)
+        # Until when the kernel may check permissions against attributes that it was already given, however briefly.
+        self.attributes_cached_s = float("-inf")
+        # The same, for attributes that permit something which another client has forbidden since.
+        self.old_access_s = float("-inf")
+        # Until then, the kernel may not cache its attributes, because a call is being retried after ESTALE.
+        self.uncached_until_s = float("-inf")
 
     def __repr__(self) -> str:
         return f"<Inode {self.node_id}, {self.entry.path!r} at revision {self.observed.revision}>"

@@ -117,7 +117,7 @@ def test_output_of_a_subprocess_makes_one_version(place: SharedDirectory) -> Non
 
 
 def test_execve_can_close_an_emptied_file(place: SharedDirectory) -> None:
-    """Meanwhile, the kernel holds a lock that reading some files in /proc requires."""
+    """Meanwhile, older kernels hold a lock that reading some files in /proc requires."""
     place.fs.write(f"{place.path}/file", b"old")
     script = "import os; file = open('file', 'w'); os.dup2(file.fileno(), 1); os.execlp('printf', 'printf', 'newer')"
     subprocess.run([sys.executable, "-c", script], cwd=place.here, check=True)
