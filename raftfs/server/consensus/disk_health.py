@@ -7,7 +7,7 @@ members has long held an entry that is not durable locally. If all disks are equ
 
 from __future__ import annotations
 
-from raftfs.limits import DISK_HANG_TIMEOUTS_MAX, STORAGE_FAULT_CAMPAIGN_TIMEOUTS
+from raftfs.limits import DISK_HANG_TIMEOUTS_MAX, LATE_WAITS_MAX, STORAGE_FAULT_CAMPAIGN_TIMEOUTS
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.raft_state import RaftContext
 
@@ -23,6 +23,7 @@ class DiskHealth:
         self._last_progress_s = self._clock()  # when the log was last fully durable, or the durable index advanced
         self._majority_ahead: tuple[int, float] | None = None
         """(index, time first seen) of an entry that is durable on a majority of other members but not here"""
+        self._starved_s = 0.0  # since then, in which this process got no CPU time
 
     def __repr__(self) -> str:
         return f"<DiskHealth, durable to entry {self._durable_index}{', full' if self.is_full else ''}>"
@@ -42,6 +43,12 @@ class DiskHealth:
             self._majority_ahead = None
         if self._majority_ahead is None and others_durable_index > durable:
             self._majority_ahead = others_durable_index, now_s
+            self._starved_s = 0.0
+
+    def exclude_starvation(self, seconds: float) -> None:
+        """Do not blame the disk for ``seconds`` without CPU time. The leader is the busiest member, so on overloaded
+        machines its log lags behind the others, and so would that of its successor."""
+        self._starved_s += max(seconds, 0.0)
 
     @property
     def may_lead(self) -> bool:
@@ -59,4 +66,5 @@ class DiskHealth:
         either this has lasted longer than ``stall_timeout_s`` or this node's disk is full."""
         if self._majority_ahead is None:
             return False
-        return self.is_full or self._clock() - self._majority_ahead[1] > self.stall_timeout_s
+        allowed_s = min(self.stall_timeout_s + self._starved_s, LATE_WAITS_MAX * self.stall_timeout_s)
+        return self.is_full or self._clock() - self._majority_ahead[1] > allowed_s

@@ -42,6 +42,19 @@ def test_leader_with_a_stalled_disk_transfers_leadership_and_loses_nothing(guard
     assert cluster.values("a") == ["waits for a's disk", "after"]
 
 
+def test_time_without_cpu_delays_the_transfer_but_does_not_prevent_it(guarded: GuardedFactory) -> None:
+    cluster = guarded()
+    cluster.elect("a")
+    cluster.run(0.2, STEP_S)
+    stall_disks(cluster, "a")
+    cluster.put("a", "waits for a's disk")
+    for timeouts in range(1, 8):
+        for _ in range(10):
+            cluster.run(stall_timeout_s(cluster) / 10, STEP_S)
+            cluster.nodes["a"].raft.disk.exclude_starvation(stall_timeout_s(cluster) / 10)
+        assert (leaders(cluster) == ["a"]) == (timeouts < 5) or timeouts == 5
+
+
 def test_leader_stays_when_every_disk_is_stalled(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")

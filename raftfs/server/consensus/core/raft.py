@@ -222,6 +222,7 @@ class Raft:
 
     def extend_timeouts_after_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process got no CPU time, from the time that peers have been silent."""
+        self.disk.exclude_starvation(seconds)
         if seconds >= LATE_S_MIN:
             self.state.leader_heard_s = min(self.state.leader_heard_s + seconds, self._clock())
             self._engine.extend_timeouts_after_stall(seconds)
