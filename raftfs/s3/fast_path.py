@@ -185,6 +185,8 @@ class _PendingGet:
         return read is not None
 
     def _on_local_result(self, local: LocalResponse | None) -> None:
+        if local is not None:  # also if it is late or long, so that a busy node does not get the reads as well
+            self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
         if not self._call.is_open:  # it took too long
             return
         if local is None:

@@ -28,6 +28,7 @@ from raftfs.net.local_reads import (
     ReplicaReader,
     ReplicaUnusable,
 )
+from raftfs.net.overload import AdaptiveTimeout
 from raftfs.workers import worker_count
 
 log = logging.getLogger(__name__)
@@ -62,6 +63,8 @@ class LocalReads:
         self._replica = replica
         self._store = store
         self._loop = asyncio.get_running_loop()
+        # Giving up on a busy node would send all reads through it, and make it busier.
+        self._barrier_latency = AdaptiveTimeout(self._loop.time)
         self._queued: list[_Read] = []  # Invariant: no barrier that was already sent is used for these.
         self._server: asyncio.Task[None] | None = None  # serves ``_queued``
         self._reporter: asyncio.Task[None] | None = None
@@ -162,10 +165,14 @@ class LocalReads:
 
     async def _request_barrier(self, url: str, keys: Collection[str]) -> bytes:
         target = f"{BARRIER_TARGET}?keys={'.'.join(keys)}&{self._replica.barrier_query()}"
+        timeout_s = self._barrier_latency.load_adjusted_timeout_s(limits.SLOW_S)
+        sent_s = self._loop.time()
         try:
-            return await self._store.get_from_member(url, target, limits.SLOW_S)
+            barrier = await self._store.get_from_member(url, target, timeout_s)
         except RaftfsError as error:
             raise ReplicaUnusable("node", error.detail) from None
+        self._barrier_latency.record_delay(self._loop.time() - sent_s)
+        return barrier
 
     def _pause(self, problem: ReplicaUnusable, batch: list[_Read]) -> None:
         now_s = self._loop.time()
