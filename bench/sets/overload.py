@@ -39,8 +39,8 @@ _KIB: Final = 1024
 _MIB: Final = 1024 * _KIB
 _LOAD_FACTOR: Final = 5
 _THROTTLED_SHARE: Final = 0.1
-_CAPACITY_S: Final = 5.0
-_AFTERWARDS_S: Final = 10.0  # for which latency is watched after the load
+_CAPACITY_S: Final = 4.0
+_AFTERWARDS_S: Final = 7.0  # for which latency is watched after the load
 _CLEANUP_S: Final = 5.0  # after which uploads are counted
 _IDLE_UPLOAD_S: Final = 2
 _QUIET_PER_S: Final = 2.0
@@ -50,19 +50,20 @@ _PEER: Final = "MinIO"
 
 
 class Workload(NamedTuple):
-    """``stored``: how many objects exist beforehand."""
+    """``stored``: how many objects exist beforehand. ``clients_max``: more would not add to the capacity."""
 
     name: str
     method: str
     size: int
     stored: int = 0
+    clients_max: int = sys.maxsize
 
 
 _MEDIUM_PUT: Final = Workload("Put 256 KiB", "PUT", 256 * _KIB)
 _WORKLOADS: Final = (
     Workload("Put 4 KiB", "PUT", 4 * _KIB),
     _MEDIUM_PUT,
-    Workload("Put 8 MiB", "PUT", 8 * _MIB),
+    Workload("Put 8 MiB", "PUT", 8 * _MIB, clients_max=4),
     Workload("Get 4 KiB", "GET", 4 * _KIB, 1000),
     Workload("Get 256 KiB", "GET", 256 * _KIB, 200),
     Workload("Get 8 MiB", "GET", 8 * _MIB, 16),
@@ -107,7 +108,7 @@ def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_
         stored = uvloop.run(_prepare(system, workload, factory := ObjectFactory(workload.size)))
         requests = _Requests(system, workload, factory, stored)
         with throttled(system.storage_pids, _THROTTLED_SHARE) if is_throttled else nullcontext():
-            values = uvloop.run(_overload(run, system, requests))
+            values = uvloop.run(_overload(run, system, requests, min(run.options.clients, workload.clients_max)))
     shutil.rmtree(directory)
     os.sync()
     print(f"  {label}: {', '.join(f'{column} {value:.4g}' for column, value in values.items())}", flush=True)
@@ -250,13 +251,15 @@ async def _prepare(system: System, workload: Workload, factory: ObjectFactory) -
 # --- measuring -------------------------------------------------------------------------------------------------------
 
 
-async def _overload(run: Run, system: System, requests: _Requests) -> dict[str, float]:
+async def _overload(run: Run, system: System, requests: _Requests, clients: int) -> dict[str, float]:
     """Return the figures of one measurement, by the names of their columns."""
     loop, seconds = asyncio.get_running_loop(), run.options.overload_seconds
     busy = Generator(system.url, partial(requests.next, system.busy_key))
     quiet = Generator(system.url, partial(requests.next, system.quiet_key))
-    capacity = await _measure_capacity(busy, run.options.clients)
-    quiet_per_s = min(_QUIET_PER_S, capacity * _QUIET_SHARE_MAX)
+    await busy.run_batch(4, clients=2)  # the first requests fill caches
+    busy.records.clear()
+    capacity_before = await _measure_capacity(busy, clients)
+    quiet_per_s = min(_QUIET_PER_S, capacity_before * _QUIET_SHARE_MAX)
     await quiet.run_batch(5, clients=1)
     normal_s = statistics.median(_latency_s(one) for one in quiet.records)
     term_before = _term(system)
@@ -265,7 +268,7 @@ async def _overload(run: Run, system: System, requests: _Requests) -> dict[str, 
     started_s = loop.time()
     ended_s = started_s + seconds
     watching = asyncio.create_task(quiet.run_open_loop(quiet_per_s, seconds + _AFTERWARDS_S))
-    await busy.run_open_loop(capacity * _LOAD_FACTOR, seconds)
+    await busy.run_open_loop(capacity_before * _LOAD_FACTOR, seconds)
     # Recovery is measured with the busy key, whose requests wait behind its own backlog.
     afterwards = Generator(system.url, partial(requests.next, system.busy_key))
     draining = asyncio.create_task(busy.finish())
@@ -274,6 +277,11 @@ async def _overload(run: Run, system: System, requests: _Requests) -> dict[str, 
     )
     await asyncio.gather(watching, draining, afterwards.finish())
     await quiet.finish()
+    peak_bytes = max(map(machine.peak_rss_bytes, system.pids))
+    elections = _term(system) - term_before
+    # The speed of a shared machine drifts, so the capacity is also measured afterwards.
+    again = Generator(system.url, partial(requests.next, system.busy_key))
+    capacity = (capacity_before + await _measure_capacity(again, clients)) / 2
 
     verify(all(one.outcome is not Outcome.WRONG for one in busy.records), "a response had the wrong content")
     completed = [one for one in busy.records if one.outcome is Outcome.COMPLETED]
@@ -291,18 +299,16 @@ async def _overload(run: Run, system: System, requests: _Requests) -> dict[str, 
         "resets and timeouts": failures.total(),
         "second key served, %": 100 * statistics.mean(served),
         "recovery, s": _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s),
-        "peak memory, MiB": max(map(machine.peak_rss_bytes, system.pids)) / _MIB,
+        "peak memory, MiB": peak_bytes / _MIB,
     }
     if system.cluster is not None:
-        values["elections"] = _term(system) - term_before
+        values["elections"] = elections
         values["uploads left"] = uploads
     return values
 
 
 async def _measure_capacity(generator: Generator, clients: int) -> float:
     """Return the requests per second of clients that wait for their responses."""
-    await generator.run_batch(clients, clients)  # fills caches and opens connections
-    generator.records.clear()
     started_s = asyncio.get_running_loop().time()
     await generator.run_closed_loop(clients, _CAPACITY_S)
     await generator.finish()
