@@ -27,8 +27,8 @@ class Ticket:
     those of the event loop."""
 
     __slots__ = (
-        "checked_bytes", "held_bytes", "is_admitted", "is_counted", "issuer", "on_decided", "owner", "since_s",
-        "timeout_s", "transfer", "waited_s",
+        "checked_bytes", "held_bytes", "is_admitted", "is_counted", "issuer", "may_be_download", "on_decided", "owner",
+        "since_s", "timeout_s", "transfer", "waited_s",
     )  # fmt: skip
 
     def __init__(self, issuer: TicketIssuer, now_s: float) -> None:
@@ -41,6 +41,7 @@ class Ticket:
         self.on_decided: Callable[[bool], None] | None = None  # called once: True if admitted, False if rejected
         self.timeout_s = math.inf  # as stated by the client
         self.held_bytes = 0
+        self.may_be_download = False
 
         # Once it is admitted.
         self.waited_s: float | None = None  # None if it did not have to wait

@@ -13,7 +13,8 @@ from urllib.parse import urlsplit
 import pytest
 from multidict import CIMultiDict
 
-from raftfs.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.http import HttpMetrics, HttpServer, Request, RequestBody, Response
+from raftfs.http.admission.controller import AdmissionController
 from raftfs.http.admission.policy import ApiAdmissionPolicy, RequestClass
 from raftfs.http.admission_ticket import Ticket
 from raftfs.http.routes import ROUTES
@@ -190,6 +191,38 @@ async def test_full_class_delays_neither_other_classes_nor_health_checks_and_lea
     others = [put("a", bytes(300_000)), request("GET", "/v1/files/a"), request("GET", "/readyz")]
     for data in [*others, request("PATCH", "/v1/leases/a", b"{}"), request("DELETE", "/v1/uploads/" + "a" * 32)]:
         assert (await send_raw(site.url, data)).status == 200
+
+
+async def test_probes_tell_the_sender_of_a_queued_upload_to_keep_waiting(site: Site) -> None:
+    site.fill(RequestClass.LARGE_WRITE)
+    assert "raftfs-transferring" not in (await send_raw(site.url, request("GET", "/readyz"))).headers
+    _, writer = await site.connect()
+    writer.write(request("PUT", "/v1/files/a", Content_Length="9000000"))
+    await site.until_waiting(1)
+    assert "raftfs-transferring" in (await send_raw(site.url, request("GET", "/readyz"))).headers
+
+
+async def test_queued_gets_of_an_owner_who_downloads_wait_with_the_downloads() -> None:
+    admission = AdmissionController(ApiAdmissionPolicy(), HttpMetrics(), waiting_max=1000)
+    admitted = []
+
+    def get(**headers: str) -> Request:
+        ticket = admission.issue("GET", "/v1/files/a", CIMultiDict(headers), 0)
+        sent = Request("GET", "/v1/files/a", CIMultiDict(headers), RequestBody(0), 60.0, ticket=ticket)
+        if not ticket.is_admitted:
+            admission.enqueue(ticket, 0, lambda is_admitted: is_admitted and admitted.append(sent))
+        return sent
+
+    first = [get(Authorization="busy") for _ in range(RequestClass.READ.value.least)]
+    get(Authorization="busy")
+    short, other = get(Authorization="busy", Range="bytes=0-9"), get(Authorization="other")
+    for sent in first:
+        admission.on_streamed_response(sent, Response(headers={"Content-Length": "9000000"}))
+    await asyncio.sleep(0)
+    assert admitted == [short, other]
+    assert not get(Authorization="busy").ticket.is_admitted
+    assert get(Authorization="other").ticket.is_admitted
+    admission.close()
 
 
 async def test_server_that_stops_rejects_the_waiting_requests() -> None:

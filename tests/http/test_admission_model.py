@@ -150,10 +150,21 @@ def test_five_times_the_capacity(per_s: float, size: int, owners: int) -> None:
         assert max(call.latency_s for call in server.completed()) < 10
         assert max(call.ended_s for call in server.calls) < started_s + 20 + (5 if owners == 1 else 7)
         assert owners > 1 or all(call.owner != "quiet" for call in server.rejected)
-        await asyncio.sleep(2)
+        await asyncio.sleep(3)
         afterwards = [server.send("0") for _ in range(int(4 * per_s))]
         await server.drain()
         assert not any(call.is_rejected for call in afterwards)
+
+    simulate(main)
+
+
+def test_overload_is_noticed_although_requests_are_rare() -> None:
+    async def main() -> None:
+        server = Server(0.6, LARGE)
+        await server.offer(3, 40)
+        await server.drain()
+        assert max(call.latency_s for call in server.completed()) < 15
+        assert max(call.latency_s for call in server.completed()[-10:]) < 6
 
     simulate(main)
 

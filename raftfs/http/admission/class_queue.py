@@ -12,7 +12,14 @@ from raftfs.http.admission.overload_detector import OverloadDetector
 from raftfs.http.admission.policy import RequestClass
 from raftfs.http.admission.window import Window
 from raftfs.http.admission_ticket import Ticket
-from raftfs.limits import ADMISSION_CHECK_S, ADMISSION_LATENCY_S, BURST_WAIT_S, OVERLOADED_WAIT_S, QUEUE_WAIT_S_MAX
+from raftfs.limits import (
+    ADMISSION_CHECK_S,
+    ADMISSION_COUNTED_STRAINED_S,
+    BURST_WAIT_S,
+    OVERLOADED_CHEAP_WAIT_S,
+    OVERLOADED_WAIT_S,
+    QUEUE_WAIT_S_MAX,
+)
 
 log = logging.getLogger(__name__)
 
@@ -20,6 +27,7 @@ OwnerQueue: TypeAlias = OrderedDict[Ticket, None]
 """The waiting requests of one owner, oldest first."""
 
 _WARNING_INTERVAL_S: Final = 60.0
+_HOPELESS_COUNT_MIN: Final = 4  # leaves room to tell an owner who sends little from the others
 
 
 class ClassQueue:
@@ -27,13 +35,15 @@ class ClassQueue:
 
     def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop) -> None:
         self._description = request_class.value.description
-        self._has_long_bodies = request_class in (RequestClass.MEDIUM_WRITE, RequestClass.LARGE_WRITE)
+        self._is_cheap = request_class.value.is_cheap
+        self._overloaded_wait_s = OVERLOADED_CHEAP_WAIT_S if self._is_cheap else OVERLOADED_WAIT_S
         self._loop = loop
         self.window = Window(request_class.value)
         self._detector = OverloadDetector()
         self.owners: OrderedDict[str, OwnerQueue] = OrderedDict()  # in the order of their turns; none is empty
         self.waiting_count = 0
         self.held_bytes = 0  # by the waiting requests
+        self._advanced_s = 0.0
         self._had_waiters = False  # in the detector's current period
         self._timer: asyncio.TimerHandle | None = None  # runs until a period passes without waiters
         self._check_due_s = 0.0
@@ -45,7 +55,12 @@ class ClassQueue:
 
     def is_open(self, now_s: float) -> bool:
         """Return True if a new request would be admitted at once."""
-        return not self.owners and self.window.has_room(now_s, self._detector.is_overloaded)
+        return not self.owners and self.window.has_room(now_s, self._detector.is_strained)
+
+    @property
+    def is_advancing(self) -> bool:
+        """True if requests are waiting, and the queue is new or has recently moved."""
+        return bool(self.owners) and self._loop.time() - self._advanced_s < ADMISSION_COUNTED_STRAINED_S
 
     def enqueue(self, ticket: Ticket) -> None:
         if ticket.owner not in self.owners:
@@ -54,21 +69,34 @@ class ClassQueue:
         self.waiting_count += 1
         self.held_bytes += ticket.held_bytes
         self._had_waiters = True
+        self._detector.arrivals += 1
         if self._timer is None:
-            self._detector.start_period(self._backlog, ticket.since_s)
-            self._schedule_check(ticket.since_s)
+            now_s = self._advanced_s = self._loop.time()
+            self._detector.start_period(self._backlog, now_s)
+            self._schedule_check(now_s)
 
     def is_hopeless(self, newest: Ticket) -> bool:
-        """Return True for an upload that would be rejected before its turn. Its body would occupy memory or socket
-        buffers until then. Small requests wait anyway, because a client that is rejected at once sends the next one at
-        once, and rejecting it costs nearly as much as serving it."""
-        if not (self._detector.is_overloaded and self._has_long_bodies):
+        """Return True for a request that would be rejected before its turn. Cheap requests wait anyway, because a
+        client that is rejected at once sends the next one at once."""
+        if self._is_cheap or not self._detector.is_overloaded:
             return False
-        return len(self.owners[newest.owner]) > self.window.size * OVERLOADED_WAIT_S / ADMISSION_LATENCY_S
+        return len(self.owners[newest.owner]) > max(_HOPELESS_COUNT_MIN, self.window.size)
+
+    def move_possible_downloads(self, owner: str, target: ClassQueue) -> None:
+        """Let an owner's waiting requests wait in ``target`` instead, if their responses may be long."""
+        for ticket in [one for one in self.owners.get(owner, ()) if one.may_be_download]:
+            on_decided = ticket.on_decided
+            self._dequeue(ticket)
+            ticket.on_decided = on_decided
+            ticket.issuer = target
+            target.enqueue(ticket)
 
     def release(self, ticket: Ticket, is_completed: bool) -> None:
         if ticket.is_admitted:
-            self.window.remove(ticket, is_completed, self._loop.time())
+            now_s = self._loop.time()
+            self.window.remove(ticket, is_completed, now_s)
+            if is_completed:
+                self._advanced_s = now_s
             if self.owners and self._admitting is None:  # later, because the caller has yet to send its response
                 self._admitting = self._loop.call_soon(self._admit_while_room)
         elif ticket.on_decided is not None:
@@ -84,7 +112,7 @@ class ClassQueue:
             ticket.waited_s = now_s - ticket.since_s
             self.window.add(ticket, now_s)
         else:
-            self._detector.record_rejection()
+            self._detector.rejections += 1
             self._warn_of_rejections()
         on_decided(admit)
 
@@ -112,7 +140,7 @@ class ClassQueue:
 
     def _admit_while_room(self) -> None:
         self._admitting = None
-        while self.owners and self.window.has_room(self._loop.time(), self._detector.is_overloaded):
+        while self.owners and self.window.has_room(self._loop.time(), self._detector.is_strained):
             owner, waiting = next(iter(self.owners.items()))
             self.owners.move_to_end(owner)
             self.decide(next(iter(waiting)), admit=True)
@@ -126,14 +154,14 @@ class ClassQueue:
     def _check(self) -> None:
         now_s = self._loop.time()
         is_loop_busy = now_s - self._check_due_s > ADMISSION_CHECK_S / 2
-        self.window.recount(now_s, self._detector.is_overloaded, is_loop_busy=is_loop_busy)
+        self.window.recount(now_s, self._detector.is_strained, is_loop_busy=is_loop_busy)
         if self._detector.is_period_over(now_s):
             if not self._had_waiters:
                 self._detector.reset()
                 self._timer = None
                 return
             self._had_waiters = bool(self.owners)
-            self._detector.judge_period(self._backlog, now_s)
+            self._detector.start_period(self._backlog, now_s)
         self._schedule_check(now_s)
         self._admit_while_room()
         # The shortest queues come first, in case the window has room for only some of the overdue requests.
@@ -144,7 +172,7 @@ class ClassQueue:
 
     def _end_long_waits(self, waiting: OwnerQueue, now_s: float, *, sends_little: bool) -> None:
         """An owner who ``sends_little`` is not the cause of an overload, and may wait longer for its turn."""
-        wait_s = OVERLOADED_WAIT_S if self._detector.is_overloaded and not sends_little else BURST_WAIT_S
+        wait_s = self._overloaded_wait_s if self._detector.is_overloaded and not sends_little else BURST_WAIT_S
         queued_before_s = now_s - wait_s
         overdue = [one for one in waiting if one.since_s < queued_before_s or now_s - one.since_s > one.timeout_s / 2]
         for ticket in overdue:
@@ -152,8 +180,8 @@ class ClassQueue:
                 continue
             if self._detector.is_overloaded:
                 self.decide(ticket, admit=False)
-            elif not self.window.is_at_maximum:  # long transfers and slow links need a larger window than they earn
-                self.decide(ticket, admit=True)
+            elif not (self._detector.is_strained or self.window.is_at_maximum):
+                self.decide(ticket, admit=True)  # long transfers and slow links need a larger window than they earn
             elif now_s - ticket.since_s > min(QUEUE_WAIT_S_MAX, ticket.timeout_s * 0.9):
                 self.decide(ticket, admit=False)
 

@@ -60,6 +60,11 @@ class AdmissionController:
     def waiting_count(self) -> int:
         return sum(queue.waiting_count for queue in self._queues.values())
 
+    @property
+    def are_uploads_queued(self) -> bool:
+        """True while senders should keep waiting although their uploads make no progress."""
+        return any(self._queues[each].is_advancing for each in (RequestClass.MEDIUM_WRITE, RequestClass.LARGE_WRITE))
+
     def close(self) -> None:
         """Reject the waiting requests, so that their clients try another server."""
         self._is_closed = True
@@ -83,6 +88,7 @@ class AdmissionController:
         else:
             ticket.owner = self._policy.claimed_owner(target, headers)
             ticket.timeout_s = _stated_timeout_s(headers)
+            ticket.may_be_download = method == "GET" and not _is_short_range(headers.get("Range", ""))
         return ticket
 
     def enqueue(self, ticket: Ticket, held_bytes: int, on_decided: Callable[[bool], None]) -> None:
@@ -157,7 +163,10 @@ class AdmissionController:
         if ticket.issuer is self._reads and (length is None or int(length) > BUFFERED_BODY_BYTES_MAX):
             ticket.release(is_completed=True)
             ticket.issuer = self._downloads
-            self._downloads.window.add(ticket, self._loop.time())
+            now_s = self._loop.time()
+            self._downloads.window.add(ticket, now_s)
+            if not self._downloads.is_open(now_s):
+                self._reads.move_possible_downloads(ticket.owner, self._downloads)
 
     # --- rejections ----------------------------------------------------------------------------------------------
 

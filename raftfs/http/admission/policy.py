@@ -12,25 +12,27 @@ from raftfs.http.routes import find_route
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, PLAIN_BODY_BYTES_MAX
 
 
-class WindowBounds(NamedTuple):
-    """How many requests of a class may be in progress: always ``least``, and never more than ``most``."""
+class ClassTraits(NamedTuple):
+    """How many requests of a class may be in progress: always ``least``, and never more than ``most``. ``is_cheap``:
+    rejecting one costs nearly as much as serving it."""
 
     description: str
     least: int
     most: int
+    is_cheap: bool = False
 
 
 class RequestClass(Enum):
     """Requests of similar cost. Even a slow cluster completes ``least`` of them within seconds, and ``most`` of them
     saturate a fast one and fit into memory."""
 
-    SMALL_WRITE = WindowBounds("small writes", 64, 512)
-    MEDIUM_WRITE = WindowBounds("medium uploads", 16, 64)
-    LARGE_WRITE = WindowBounds("large uploads", 2, 64)
-    READ = WindowBounds("reads", 32, 512)
-    DOWNLOAD = WindowBounds("large downloads", 8, 64)
-    LISTING = WindowBounds("listings", 8, 256)
-    OTHER = WindowBounds("other requests", 16, 256)
+    SMALL_WRITE = ClassTraits("small writes", 64, 512, is_cheap=True)
+    MEDIUM_WRITE = ClassTraits("medium uploads", 16, 64)
+    LARGE_WRITE = ClassTraits("large uploads", 2, 64)
+    READ = ClassTraits("reads", 16, 512, is_cheap=True)
+    DOWNLOAD = ClassTraits("large downloads", 8, 64)
+    LISTING = ClassTraits("listings", 8, 256)
+    OTHER = ClassTraits("other requests", 16, 256)
 
     __hash__ = object.__hash__  # that of Enum runs in Python, for every request
 

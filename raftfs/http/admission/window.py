@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import math
 
-from raftfs.http.admission.policy import WindowBounds
+from raftfs.http.admission.policy import ClassTraits
 from raftfs.http.admission_ticket import Ticket
 from raftfs.limits import (
     ADMISSION_CHECK_S,
-    ADMISSION_COUNTED_OVERLOADED_S,
     ADMISSION_COUNTED_S,
+    ADMISSION_COUNTED_STRAINED_S,
     ADMISSION_LATENCY_S,
     SLOW_CLIENT_BLOCK_BYTES,
 )
@@ -22,12 +22,12 @@ class Window:
     each round of responses.
 
     A request gives up its place while it waits for its client, and for good if it runs long. Slow clients, huge
-    transfers and stuck requests therefore cannot block a class.
+    transfers and stuck requests therefore cannot block a class. ``is_strained``: see ``OverloadDetector``.
     """
 
-    def __init__(self, bounds: WindowBounds) -> None:
-        self._least = bounds.least
-        self._most = max(bounds.least, per_worker(bounds.most))
+    def __init__(self, traits: ClassTraits) -> None:
+        self._least = traits.least
+        self._most = max(traits.least, per_worker(traits.most))
         self.running: set[Ticket] = set()
         self._counted = 0  # tickets in ``running`` that have a place
         self._waiting_for_clients = 0  # as of the last recount
@@ -52,13 +52,13 @@ class Window:
         """The requests that wait for this server or the cluster, with or without a place."""
         return len(self.running) - self._waiting_for_clients
 
-    def has_room(self, now_s: float, is_overloaded: bool) -> bool:
+    def has_room(self, now_s: float, is_strained: bool) -> bool:
         if len(self.running) < self._least:
             return True
         self._completions *= math.exp((self._decayed_s - now_s) / ADMISSION_LATENCY_S)
         self._decayed_s = now_s
         if len(self.running) >= self.size and now_s - self._recounted_s >= ADMISSION_CHECK_S:
-            self.recount(now_s, is_overloaded, is_loop_busy=True)
+            self.recount(now_s, is_strained, is_loop_busy=True)
         return self._counted < self.size
 
     def add(self, ticket: Ticket, now_s: float) -> None:
@@ -76,10 +76,10 @@ class Window:
         if is_completed:  # a slow one counts less, or a batch that completes together would sustain its own size
             self._completions += ADMISSION_LATENCY_S / max(now_s - ticket.since_s, ADMISSION_LATENCY_S)
 
-    def recount(self, now_s: float, is_overloaded: bool, *, is_loop_busy: bool) -> None:
+    def recount(self, now_s: float, is_strained: bool, *, is_loop_busy: bool) -> None:
         """Decide which requests have a place. On a busy event loop every transfer seems to wait for its client, so
         only one that has stopped is believed."""
-        counted_s = ADMISSION_COUNTED_OVERLOADED_S if is_overloaded else ADMISSION_COUNTED_S
+        counted_s = ADMISSION_COUNTED_STRAINED_S if is_strained else ADMISSION_COUNTED_S
         self._recounted_s = now_s
         self._counted = 0
         self._waiting_for_clients = 0
@@ -90,7 +90,7 @@ class Window:
                 has_stopped = ticket.transfer.transferred_bytes - ticket.checked_bytes < SLOW_CLIENT_BLOCK_BYTES
                 ticket.checked_bytes = ticket.transfer.transferred_bytes
                 waits_for_client = ticket.transfer.is_waiting and (has_stopped or not is_loop_busy)
-                if waits_for_client and has_stopped and not is_overloaded and age_s < ADMISSION_LATENCY_S:
+                if waits_for_client and has_stopped and not is_strained and age_s < ADMISSION_LATENCY_S:
                     self._grow_for_slow_client(ticket)
             ticket.is_counted = age_s < counted_s and not waits_for_client
             self._counted += ticket.is_counted
