@@ -86,10 +86,10 @@ class ApiAdmissionPolicy:
         route = "files" if target.startswith(_FILES_PREFIX) else self._route_of(target)
         if route != "files" and route.partition("/")[0] in _UNQUEUED_ROUTES:
             return None
+        if route == "upload" and method in ("HEAD", "DELETE"):  # one renews an upload, and the other frees it
+            return None
         if method in ("GET", "HEAD"):
             return _READ_CLASSES.get(route, RequestClass.OTHER)
-        if route == "upload" and method == "DELETE":  # it frees resources
-            return None
         if route in ("files", "dirs", "transactions") or size is None or size > PLAIN_BODY_BYTES_MAX:
             return class_of_upload(size)
         return RequestClass.OTHER
