@@ -101,7 +101,7 @@ class _Checker:
         directory = _find_writable_directory(grants)
         path = paths.join(directory, f".raftfs-doctor-{secrets.token_hex(8)}")
         async with self._uncommitted_upload(path) as name:
-            request = Request("GET", file_url_path(path), query={"upload": name})
+            request = Request("GET", f"/v1/uploads/{name}", query={"path": path})
             older = await self._download_from_all(self._list_servers(), request, self._data)
         if older:
             await self._check_older_servers(older, path, grants)
@@ -151,7 +151,7 @@ class _Checker:
             except _NO_FAULTS as error:
                 self.result.not_checked.append(f"{name}: {error.detail}")
             except errors.RaftfsError as error:
-                if isinstance(error, errors.InvalidRequest) and "upload" in request.query:
+                if isinstance(error, errors.MethodNotAllowed):
                     older[name] = url
                 else:
                     what = f"cannot serve large files: {error.detail}"

@@ -60,7 +60,7 @@ ROUTES: Final = {
     "uploads": Route("/v1/uploads", _OPTIONS_PUBLIC | _by_path("GET", "POST", "PUT")),
     "upload": Route(
         "/v1/uploads/{upload}",
-        _OPTIONS_PUBLIC | _by_path("HEAD", "PATCH", "DELETE"),
+        _OPTIONS_PUBLIC | _by_path("GET", "HEAD", "PATCH", "DELETE"),
         f"/v1/uploads/({UPLOAD_NAME.pattern})",
     ),
     "rename": Route("/v1/rename", _POST_PATHS),

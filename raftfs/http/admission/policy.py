@@ -71,7 +71,7 @@ _UNQUEUED_ROUTES: Final = frozenset(
 """The first components of route names."""
 
 _READ_CLASSES: Final = {
-    **dict.fromkeys(("files", "link", "thumbnails"), RequestClass.READ),
+    **dict.fromkeys(("files", "link", "thumbnails", "upload"), RequestClass.READ),
     **dict.fromkeys(("dirs", "history"), RequestClass.LISTING),
 }
 

@@ -187,6 +187,10 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row(f"/v1/uploads?path=/team/<n>&upload={'o' * 32}", WRITE_ALL, 409, b"x"),
     ],
     ("upload", "OPTIONS"): [Row("/v1/uploads/<n>", anyone, 204)],
+    ("upload", "GET"): [
+        Row(f"/v1/uploads/{'t' * 32}?path=/team/zqTeamUpload", WRITE),
+        Row(f"/v1/uploads/{'o' * 32}?path=/vault/zqOutsideUpload", WRITE_ALL),
+    ],
     ("upload", "HEAD"): [Row(f"/v1/uploads/{'t' * 32}", WRITE), Row(f"/v1/uploads/{'o' * 32}?peek", WRITE_ALL)],
     ("upload", "PATCH"): [Row("/v1/uploads/<n>", WRITE, 204, b"y", _UPLOAD, TUS | {"Upload-Offset": "1"})],
     ("upload", "DELETE"): [Row("/v1/uploads/<n>", WRITE, 204, None, _UPLOAD)],

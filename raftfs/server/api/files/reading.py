@@ -47,7 +47,6 @@ from raftfs.server.api.protocol.parameters import (
     RECURSIVE,
     SKIP_PRUNED,
     STAT_HEADERS,
-    UPLOAD_NAME_SCHEMA,
     enum_schema,
     int_schema,
 )
@@ -61,7 +60,7 @@ from raftfs.server.service.authorization import (
 )
 from raftfs.server.service.bucket_cache import describe_directory, with_version_ids
 from raftfs.server.service.files.reads import OpenFile
-from raftfs.server.service.options import ReadInfo
+from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.state import Page, Reader, Stat, UploadState
 from raftfs.server.state.chunks.uploads import load_last_activity_ms
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
@@ -87,12 +86,7 @@ _ORDER: Final = Parameter(
     "page.",
     enum_schema("paths", "keys"),
 )
-_UPLOAD: Final = Parameter(
-    "upload",
-    "Instead of the file, return all data that this unfinished upload to the path has received, without attributes. "
-    "Requires `put` as well. `raftfs doctor` uses this to test downloads without creating a file.",
-    UPLOAD_NAME_SCHEMA,
-)
+_UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", {"type": "string"}, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
 _CONTENT_RANGE: Final = Parameter(
@@ -102,7 +96,7 @@ _CONTENT_RANGE: Final = Parameter(
 
 class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD, _UPLOAD),
+        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
         headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
             200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*_FILE_HEADERS, _CONTENT_RANGE)),
@@ -110,20 +104,28 @@ class ReadRoutes(RouteGroup):
         },
         raises=(
             *_LOOKUP_ERRORS, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
-            errors.ChunkUnavailable, errors.UploadNotFound,
+            errors.ChunkUnavailable,
         ),
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
         read, path = parse_read_options(request), normalize(request.path)
-        if (upload := request.query.get("upload")) is not None:
-            return await self._get_upload_data(request, path, upload)
         if has_role("get", path) and exceeds_frame(request, path, self.service.reader):
             require_role("get", path)  # records that permissions were checked
             return Response(status=0)
         return file_response(await self.service.files.open(path, read), request)
 
-    async def _get_upload_data(self, request: Request, path: str, name: str) -> Response:
-        opened = await self.service.files.open_upload(path, name, parse_read_options(request))
+    @operation(
+        "GET /v1/uploads/{upload}",
+        "Read the data that an unfinished upload has received.",
+        text="Requires `get` and `put`. `raftfs doctor` uses this to test downloads without creating a file.",
+        query=(_UPLOAD_PATH,),
+        responses={200: ResponseSpec("The data so far.", "*/*")},
+        raises=(errors.UploadNotFound, errors.ChunkUnavailable),
+    )
+    async def get_upload_data(self, request: Request) -> Response:
+        if (path := request.query.get("path")) is None:
+            raise errors.InvalidRequest("the query parameter path is required")
+        opened = await self.service.files.open_upload(path, request.path, ReadOptions(timeout_s=request.remaining_s()))
         headers = {"Content-Type": "application/octet-stream", "Cache-Control": "no-store", **_NO_SCRIPTS_HEADERS}
         add_freshness_headers(headers, opened.info)
         return _content_response(opened, 0, opened.stat.size, 200, headers, zero_copy=request.peer.supports_zero_copy)

@@ -100,9 +100,9 @@ def test_upload_is_readable_only_by_a_client_that_could_commit_and_read_it(clust
 
     context = ssl.create_default_context(cafile=cluster.ca)
     assert request("PUT", f"/v1/uploads?path=/team/f&upload={name}", tokens[0], b"secret")[0] == 204
-    assert request("GET", f"/v1/files/team/f?upload={name}", tokens[0]) == (200, b"secret")
-    assert [request("GET", f"/v1/files/team/f?upload={name}", token)[0] for token in tokens[1:]] == [403, 403, 403]
-    assert request("GET", f"/v1/files/other/f?upload={name}", tokens[3])[0] == 404
+    assert request("GET", f"/v1/uploads/{name}?path=/team/f", tokens[0]) == (200, b"secret")
+    assert [request("GET", f"/v1/uploads/{name}?path=/team/f", token)[0] for token in tokens[1:]] == [403, 403, 403]
+    assert request("GET", f"/v1/uploads/{name}?path=/other/f", tokens[3])[0] == 404
     abort = ("uploads", "abort", "--idle", "1s")
     assert run_raftfs(cluster, *abort, token=tokens[3]).returncode != 0
     wait_until("the upload to be idle", lambda: "aborted 1 upload" in run_raftfs(cluster, *abort).stdout)
