@@ -149,7 +149,7 @@ def test_the_shell_rejects_remote_spellings(process: Callable[..., CliResult], h
     assert [path.name for path in home.iterdir()] == ["file"]
 
 
-def test_literal_and_ordinary_names_with_colons_work(raftfs: Raftfs) -> None:
+def test_literal_and_ordinary_names_with_colons_work(raftfs: Raftfs, process) -> None:
     Path("notes:v2.txt").write_text("notes")
     for line in (
         "put notes:v2.txt /prdo:/",  # as `put *` passes it
@@ -159,13 +159,13 @@ def test_literal_and_ordinary_names_with_colons_work(raftfs: Raftfs) -> None:
         "get /prdo:/notes:v2.txt ./s3:/bucket/",
         "sync raftfs:prdo: ./host:dir",
         "sync host:dir raftfs:/copy",
-        "lease run job:nightly -- true",
     ):
         done = raftfs(*line.split())
         assert done.code == exit_codes.OK, (line, done)
     for name in ("2026-12-30T14:30:00", "prdo:/notes:v2.txt", "s3:/bucket/notes:v2.txt", "host:dir/notes:v2.txt"):
         assert Path(name).read_text() == "notes"
     assert raftfs("cat", "/copy/notes:v2.txt").out == "notes"
+    assert process("lease", "run", "job:nightly", "--", "true").code == exit_codes.OK
 
 
 @pytest.mark.parametrize(("word", "literal"), [("s3://backups/nightly", "./s3:/backups/nightly"), ("nas:b", "./nas:b")])
