@@ -95,6 +95,8 @@ def measure(run: Run) -> None:
     for _ in run.rounds(1):
         for is_throttled, (workload, name) in itertools.product((False, True), plans):
             label = f"{workload.name}, {name}{', throttled' if is_throttled else ''}"
+            if is_throttled and name == _PEER:  # its storage cannot be throttled without its HTTP server
+                continue
             if re.search(run.options.only, label):
                 _measure_and_record(run, label, workload, name, is_throttled)
 
