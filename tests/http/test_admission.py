@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import http.client
 import math
 import os
 import socket
+import ssl
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
+from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
@@ -18,9 +22,11 @@ from raftfs.http.admission.controller import AdmissionController
 from raftfs.http.admission.policy import ApiAdmissionPolicy, RequestClass
 from raftfs.http.admission_ticket import Ticket
 from raftfs.http.routes import ROUTES
+from raftfs.net.tls import server_context
 from raftfs.s3.admission import S3AdmissionPolicy
 from raftfs.server.frontend.upstream import Upstream
 from tests.support.raw_http import read_response, request, send_raw
+from tests.system.tls.invalid_certificates import valid_certificate
 
 SIZES = {RequestClass.SMALL_WRITE: 100, RequestClass.MEDIUM_WRITE: 300_000, RequestClass.LARGE_WRITE: 6_000_000}
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -132,6 +138,28 @@ async def test_body_of_a_rejected_request_is_never_taken_for_a_request(site: Sit
     writer.write(put("a", body, Raftfs_Timeout="0.2") * 2 + request("GET", "/v1/files/next"))
     assert [(await read_response(reader)).status for _ in range(3)] == [503, 503, 200]
     assert site.app.stored == {"/next": b""}
+
+
+@CLASSES
+async def test_rejection_reaches_a_client_over_tls(tmp_path: Path, request_class: RequestClass) -> None:
+    files = valid_certificate(tmp_path, "server")
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+
+    def send_all_and_then_read(url: str) -> int:
+        with closing(http.client.HTTPSConnection(urlsplit(url).netloc, context=context)) as connection:
+            connection.request("PUT", "/v1/files/a", bytes(4 * SIZES[request_class]), {"Raftfs-Timeout": "0.2"})
+            with connection.getresponse() as response:
+                assert b"overloaded" in response.read()
+                return response.status
+
+    app, tls = _App(), SimpleNamespace(server=server_context(files.cert, files.key))
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, tls=tls) as server:
+        site = Site(app, server, AsyncExitStack())
+        for each in SIZES:
+            site.fill(each)
+        assert await asyncio.to_thread(send_all_and_then_read, server.url) == 503
+        await until(lambda: not server.connections and not server.excess_connections.lingering)
 
 
 async def test_client_that_expects_continue_is_rejected_before_it_sends_its_body(site: Site) -> None:
