@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 
 import uvloop
 
-from bench import machine, processes, servers
+from bench import machine, processes, results, servers
 from bench.objects import ObjectFactory, StoredObject
 from bench.open_loop import Exchange, Generator, Outcome, Record
 from bench.results import RAFTFS, Sample
@@ -40,7 +40,7 @@ _MIB: Final = 1024 * _KIB
 _LOAD_FACTOR: Final = 5
 _THROTTLED_SHARE: Final = 0.1
 _CAPACITY_S: Final = 4.0
-_AFTERWARDS_S: Final = 7.0  # for which latency is watched after the load
+_AFTERWARDS_S: Final = 6.0  # for which latency is watched after the load
 _CLEANUP_S: Final = 5.0  # after which uploads are counted
 _IDLE_UPLOAD_S: Final = 2
 _QUIET_PER_S: Final = 2.0
@@ -93,6 +93,7 @@ def measure(run: Run) -> None:
     plans = [(workload, name) for workload in _WORKLOADS for name in (RAFTFS, _PEER)]
     plans += [(_MEDIUM_PUT, name) for name in _SYSTEMS if name not in (RAFTFS, _PEER)]
     for _ in run.rounds(1):
+        run.result.rounds = 1
         for is_throttled, (workload, name) in itertools.product((False, True), plans):
             label = f"{workload.name}, {name}{', throttled' if is_throttled else ''}"
             if is_throttled and name == _PEER:  # its storage cannot be throttled without its HTTP server
@@ -116,6 +117,8 @@ def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_
     print(f"  {label}: {', '.join(f'{column} {value:.4g}' for column, value in values.items())}", flush=True)
     for column, value in values.items():
         run.record(label, "", column, Sample(value))
+    if run.options.save:  # a later row may fail
+        results.save(run.result, run.options.save)
 
 
 @contextmanager
@@ -281,9 +284,11 @@ async def _overload(run: Run, system: System, requests: _Requests, clients: int)
     await quiet.finish()
     peak_bytes = max(map(machine.peak_rss_bytes, system.pids))
     elections = _term(system) - term_before
-    # The speed of a shared machine drifts, so the capacity is also measured afterwards.
-    again = Generator(system.url, partial(requests.next, system.busy_key))
-    capacity = (capacity_before + await _measure_capacity(again, clients)) / 2
+    recovery_s = _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s)
+    capacity = capacity_before
+    if recovery_s < _CLEANUP_S:  # the speed of a shared machine drifts, so measure it again
+        again = Generator(system.url, partial(requests.next, system.busy_key))
+        capacity = (capacity_before + await _measure_capacity(again, clients)) / 2
 
     verify(all(one.outcome is not Outcome.WRONG for one in busy.records), "a response had the wrong content")
     completed = [one for one in busy.records if one.outcome is Outcome.COMPLETED]
@@ -300,7 +305,7 @@ async def _overload(run: Run, system: System, requests: _Requests, clients: int)
         "p99, s": _p99([_latency_s(one) for one in completed]),
         "resets and timeouts": failures.total(),
         "second key served, %": 100 * statistics.mean(served),
-        "recovery, s": _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s),
+        "recovery, s": recovery_s,
         "peak memory, MiB": peak_bytes / _MIB,
     }
     if system.cluster is not None:
