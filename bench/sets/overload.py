@@ -116,7 +116,8 @@ def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_
     os.sync()
     print(f"  {label}: {', '.join(f'{column} {value:.4g}' for column, value in values.items())}", flush=True)
     for column, value in values.items():
-        run.record(label, "", column, Sample(value))
+        if math.isfinite(value):  # there is no latency if no request has completed
+            run.record(label, "", column, Sample(value))
     if run.options.save:  # a later row may fail
         results.save(run.result, run.options.save)
 
