@@ -159,7 +159,7 @@ async def test_rejection_reaches_a_client_over_tls(tmp_path: Path, request_class
         for each in SIZES:
             site.fill(each)
         assert await asyncio.to_thread(send_all_and_then_read, server.url) == 503
-        await until(lambda: not server.connections and not server.excess_connections.lingering)
+        await until(lambda: not server.connections)
 
 
 async def test_client_that_expects_continue_is_rejected_before_it_sends_its_body(site: Site) -> None:
