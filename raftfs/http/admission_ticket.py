@@ -27,9 +27,19 @@ class Ticket:
     those of the event loop."""
 
     __slots__ = (
-        "checked_bytes", "held_bytes", "is_admitted", "is_counted", "issuer", "may_be_download", "on_decided", "owner",
-        "since_s", "timeout_s", "transfer", "waited_s",
-    )  # fmt: skip
+        "checked_bytes",
+        "held_bytes",
+        "is_admitted",
+        "is_counted",
+        "issuer",
+        "may_be_download",
+        "on_decided",
+        "owner",
+        "since_s",
+        "timeout_s",
+        "transfer",
+        "waited_s",
+    )
 
     def __init__(self, issuer: TicketIssuer, now_s: float) -> None:
         self.issuer = issuer

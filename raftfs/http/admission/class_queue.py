@@ -27,11 +27,11 @@ OwnerQueue: TypeAlias = OrderedDict[Ticket, None]
 """The waiting requests of one owner, oldest first."""
 
 _WARNING_INTERVAL_S: Final = 60.0
-_HOPELESS_COUNT_MIN: Final = 4  # leaves room to tell an owner who sends little from the others
+_HOPELESS_COUNT_MIN: Final = 4  # enough to tell an owner who sends little from the others
 
 
 class ClassQueue:
-    """Admits requests while the window has room. Owners take turns, and each one's requests are served in order."""
+    """Admits requests while the window has capacity. Owners take turns, each in FIFO order."""
 
     def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop) -> None:
         self._description = request_class.value.description
@@ -55,7 +55,7 @@ class ClassQueue:
 
     def is_open(self, now_s: float) -> bool:
         """Return True if a new request would be admitted at once."""
-        return not self.owners and self.window.has_room(now_s, self._detector.is_strained)
+        return not self.owners and self.window.has_capacity(now_s, self._detector.is_strained)
 
     @property
     def is_advancing(self) -> bool:
@@ -98,7 +98,7 @@ class ClassQueue:
             if is_completed:
                 self._advanced_s = now_s
             if self.owners and self._admitting is None:  # later, because the caller has yet to send its response
-                self._admitting = self._loop.call_soon(self._admit_while_room)
+                self._admitting = self._loop.call_soon(self._admit_up_to_capacity)
         elif ticket.on_decided is not None:
             self._dequeue(ticket)
 
@@ -138,9 +138,9 @@ class ClassQueue:
         self.waiting_count -= 1
         self.held_bytes -= ticket.held_bytes
 
-    def _admit_while_room(self) -> None:
+    def _admit_up_to_capacity(self) -> None:
         self._admitting = None
-        while self.owners and self.window.has_room(self._loop.time(), self._detector.is_strained):
+        while self.owners and self.window.has_capacity(self._loop.time(), self._detector.is_strained):
             owner, waiting = next(iter(self.owners.items()))
             self.owners.move_to_end(owner)
             self.decide(next(iter(waiting)), admit=True)
@@ -163,8 +163,8 @@ class ClassQueue:
             self._had_waiters = bool(self.owners)
             self._detector.start_period(self._backlog, now_s)
         self._schedule_check(now_s)
-        self._admit_while_room()
-        # The shortest queues come first, in case the window has room for only some of the overdue requests.
+        self._admit_up_to_capacity()
+        # The shortest queues come first, in case the window has capacity for only some of the overdue requests.
         queues = sorted(self.owners.values(), key=len)
         light_count_max = max(1, len(queues[-1]) // 2) if queues else 0
         for waiting in queues:

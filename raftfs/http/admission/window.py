@@ -52,7 +52,7 @@ class Window:
         """The requests that wait for this server or the cluster, with or without a place."""
         return len(self.running) - self._waiting_for_clients
 
-    def has_room(self, now_s: float, is_strained: bool) -> bool:
+    def has_capacity(self, now_s: float, is_strained: bool) -> bool:
         if len(self.running) < self._least:
             return True
         self._completions *= math.exp((self._decayed_s - now_s) / ADMISSION_LATENCY_S)

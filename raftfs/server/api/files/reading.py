@@ -413,8 +413,15 @@ def _upload_json(one: UploadState, now_ms: int, active_ms: int) -> dict[str, Any
     expires_ms = one.expires_at_ms
     if (owner := private_owner(one.name or "")) is not None:
         expires_ms = min(expires_ms, now_ms + 1000 * owner.idle_s)
-    return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
-            "expires_ms": expires_ms, "idle_s": max(0, now_ms - active_ms) // 1000}  # fmt: skip
+    return {
+        "name": one.name or "",
+        "path": one.path,
+        "offset": one.offset,
+        "size": size,
+        "metadata": metadata,
+        "expires_ms": expires_ms,
+        "idle_s": max(0, now_ms - active_ms) // 1000,
+    }
 
 
 def json_read_response(value: object, info: ReadInfo) -> Response:
