@@ -45,6 +45,7 @@ class Server:
         self.admission = AdmissionController(ApiAdmissionPolicy(), HttpMetrics(), waiting_max=10_000)
         self.calls: list[Call] = []
         self.waiting_max = 0
+        self.working_max = 0
         self._working: dict[Call, Callable[[], None]] = {}
         self._rng = random.Random(1)
         self._loop = asyncio.get_running_loop()
@@ -92,6 +93,7 @@ class Server:
 
     def _work(self) -> None:
         self._loop.call_later(STEP_S, self._work)
+        self.working_max = max(self.working_max, len(self._working))
         budget = self.per_s * STEP_S
         for position, call in enumerate(by_work := sorted(self._working, key=lambda one: one.work)):
             share = min(call.work, budget / (len(by_work) - position))
@@ -232,6 +234,16 @@ def test_window_grows_to_fill_a_long_network_path() -> None:
         await server.offer(150, 20)
         assert not server.rejected
         assert max(call.latency_s for call in server.completed()[-100:]) < 0.5
+
+    simulate(main)
+
+
+def test_overload_admits_no_more_medium_writes_than_can_be_forwarded_in_frames() -> None:
+    async def main() -> None:
+        server = Server(80, MEDIUM)
+        await server.offer(400, 20)
+        assert len(server.completed()) > 0.95 * 80 * 20
+        assert server.working_max <= 80 * limits.FRAMED_WINDOW_S
 
     simulate(main)
 

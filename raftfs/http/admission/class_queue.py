@@ -6,6 +6,7 @@ import asyncio
 import logging
 import math
 from collections import OrderedDict
+from itertools import takewhile
 from typing import Final, TypeAlias
 
 from raftfs.http.admission.overload_detector import OverloadDetector
@@ -43,6 +44,7 @@ class ClassQueue:
         self.owners: OrderedDict[str, OwnerQueue] = OrderedDict()  # in the order of their turns; none is empty
         self.waiting_count = 0
         self.held_bytes = 0  # by the waiting requests
+        self._impatient_count = 0  # of those requests
         self._advanced_s = 0.0
         self._had_waiters = False  # in the detector's current period
         self._timer: asyncio.TimerHandle | None = None  # runs until a period passes without waiters
@@ -68,6 +70,7 @@ class ClassQueue:
         self.owners[ticket.owner][ticket] = None
         self.waiting_count += 1
         self.held_bytes += ticket.held_bytes
+        self._impatient_count += _is_impatient(ticket)
         self._had_waiters = True
         self._detector.arrivals += 1
         if self._timer is None:
@@ -137,6 +140,7 @@ class ClassQueue:
             del self.owners[ticket.owner]
         self.waiting_count -= 1
         self.held_bytes -= ticket.held_bytes
+        self._impatient_count -= _is_impatient(ticket)
 
     def _admit_up_to_capacity(self) -> None:
         self._admitting = None
@@ -174,7 +178,10 @@ class ClassQueue:
         """An owner who ``sends_little`` is not the cause of an overload, and may wait longer for its turn."""
         wait_s = self._overloaded_wait_s if self._detector.is_overloaded and not sends_little else BURST_WAIT_S
         queued_before_s = now_s - wait_s
-        overdue = [one for one in waiting if one.since_s < queued_before_s or now_s - one.since_s > one.timeout_s / 2]
+        if self._impatient_count:
+            overdue = [one for one in waiting if one.since_s < max(queued_before_s, now_s - one.timeout_s / 2)]
+        else:  # searching thousands of requests in each check would add to the overload
+            overdue = list(takewhile(lambda one: one.since_s < queued_before_s, waiting))
         for ticket in overdue:
             if ticket.on_decided is None:  # an earlier decision has ended its wait
                 continue
@@ -190,3 +197,8 @@ class ClassQueue:
         if now_s - self._warned_s > _WARNING_INTERVAL_S:
             self._warned_s = now_s
             log.warning("overloaded: %s arrive faster than they complete, so some are rejected", self._description)
+
+
+def _is_impatient(ticket: Ticket) -> bool:
+    """Return True if the request's own timeout may make it overdue before older ones."""
+    return ticket.timeout_s / 2 < BURST_WAIT_S

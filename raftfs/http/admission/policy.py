@@ -9,17 +9,21 @@ from raftfs.errors import NoSuchRoute, Overloaded
 from raftfs.http.proxies import Headers
 from raftfs.http.response import Response, problem_response
 from raftfs.http.routes import find_route
-from raftfs.limits import BUFFERED_BODY_BYTES_MAX, PLAIN_BODY_BYTES_MAX
+from raftfs.limits import ADMISSION_LATENCY_S, BUFFERED_BODY_BYTES_MAX, FRAMED_WINDOW_S, PLAIN_BODY_BYTES_MAX
+
+_MEDIUM_WRITE_LATENCY_S: Final = FRAMED_WINDOW_S * 0.7
+"""A server forwards in frames only what the leader accepts within FRAMED_WINDOW_S. The rest takes the slow path."""
 
 
 class ClassTraits(NamedTuple):
-    """How many requests of a class may be in progress: always ``least``, and never more than ``most``. ``is_cheap``:
-    rejecting one costs nearly as much as serving it."""
+    """How many requests of a class may be in progress: as many as complete within ``latency_s``, but always ``least``,
+    and never more than ``most``. ``is_cheap``: rejecting one costs nearly as much as serving it."""
 
     description: str
     least: int
     most: int
     is_cheap: bool = False
+    latency_s: float = ADMISSION_LATENCY_S
 
 
 class RequestClass(Enum):
@@ -27,7 +31,7 @@ class RequestClass(Enum):
     saturate a fast one and fit into memory."""
 
     SMALL_WRITE = ClassTraits("small writes", 64, 512, is_cheap=True)
-    MEDIUM_WRITE = ClassTraits("medium uploads", 16, 64)
+    MEDIUM_WRITE = ClassTraits("medium uploads", 16, 64, latency_s=_MEDIUM_WRITE_LATENCY_S)
     LARGE_WRITE = ClassTraits("large uploads", 2, 64)
     READ = ClassTraits("reads", 16, 512, is_cheap=True)
     DOWNLOAD = ClassTraits("large downloads", 8, 64)

@@ -17,8 +17,8 @@ from raftfs.workers import per_worker
 
 
 class Window:
-    """Has as many places as requests were completed in the last ADMISSION_LATENCY_S. By Little's law, admitted requests
-    then take about that long on a saturated cluster, whatever its speed. If they are faster, the window doubles with
+    """Has as many places as requests complete within the class's ``latency_s``. By Little's law, admitted requests
+    then take about that long on a saturated cluster, whatever its speed. If they are faster, the window grows with
     each round of responses.
 
     A request gives up its place while it waits for its client, and for good if it runs long. Slow clients, huge
@@ -28,10 +28,12 @@ class Window:
     def __init__(self, traits: ClassTraits) -> None:
         self._least = traits.least
         self._most = max(traits.least, per_worker(traits.most))
+        self._latency_s = traits.latency_s
+        self._fastest_s = math.inf  # of the requests since the window was last empty
         self.running: set[Ticket] = set()
         self._counted = 0  # tickets in ``running`` that have a place
         self._waiting_for_clients = 0  # as of the last recount
-        self._completions = 0.0  # decays exponentially
+        self._completions = 0.0  # in the last ADMISSION_LATENCY_S; decays exponentially
         self._decayed_s = 0.0
         self._recounted_s = -math.inf
         self._slow_starters: set[Ticket] = set()  # those in ``running`` that have added a place
@@ -41,7 +43,13 @@ class Window:
 
     @property
     def size(self) -> float:
-        return min(max(self._completions, self._least), self._most)
+        earned = self._completions * self._target_latency_s / ADMISSION_LATENCY_S
+        return min(max(earned, self._least), self._most)
+
+    @property
+    def _target_latency_s(self) -> float:
+        """A long network path or a slow disk needs a longer target, or the window could not grow."""
+        return min(max(self._latency_s, 2 * self._fastest_s), ADMISSION_LATENCY_S)
 
     @property
     def is_at_maximum(self) -> bool:
@@ -74,7 +82,11 @@ class Window:
         ticket.is_admitted = False
         self._counted -= ticket.is_counted
         if is_completed:  # a slow one counts less, or a batch that completes together would sustain its own size
-            self._completions += ADMISSION_LATENCY_S / max(now_s - ticket.since_s, ADMISSION_LATENCY_S)
+            latency_s = now_s - ticket.since_s
+            self._completions += ADMISSION_LATENCY_S / max(latency_s, ADMISSION_LATENCY_S)
+            self._fastest_s = min(self._fastest_s, latency_s)
+        if not self.running:
+            self._fastest_s = math.inf
 
     def recount(self, now_s: float, is_strained: bool, *, is_loop_busy: bool) -> None:
         """Decide which requests have a place. On a busy event loop every transfer seems to wait for its client, so
@@ -97,7 +109,7 @@ class Window:
             self._waiting_for_clients += waits_for_client
 
     def _grow_for_slow_client(self, ticket: Ticket) -> None:
-        """Count a slow client like a completed request, so that a crowd of them gets through quickly."""
+        """Add a place for each slow client, so that a crowd of them gets through quickly."""
         if ticket not in self._slow_starters:
             self._slow_starters.add(ticket)
-            self._completions += 1
+            self._completions += ADMISSION_LATENCY_S / self._target_latency_s
