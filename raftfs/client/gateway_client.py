@@ -261,6 +261,8 @@ class GatewayClient(AsyncClient):
         if byte_range is None or if_range is None:
             header = None if byte_range is None else byte_range.header
             entry, download = await self.open_file_download(path, byte_range=header, revision=revision, pending=pending)
+            if download.stop - download.start > limits.FRAMED_BODY_BYTES_MAX:
+                self._transport.router.discover_soon()  # local reads need the leader's URL
             return RangeDownload(entry, download, byte_range)
         seen = await self.stat(path, revision=revision)
         if if_range(seen):

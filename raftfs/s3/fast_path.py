@@ -91,11 +91,12 @@ class S3FastPath:
             return None
         if not self._keys.nodes_check_tokens:
             get.secret_read = self._keys.start_secret_read(signer.access_key)
-        self.slow_call_timer.add(call, get.sent_s)
         return get.continuation
 
     def _prefers_local(self, local_reads: LocalReads, now_s: float) -> bool:
         if self._busy_reads_min == 1:  # the operator wants all reads to be local
+            return True
+        if local_reads.is_starting_downloads:
             return True
         return now_s >= local_reads.prefers_leader_until_s and self._is_busy(now_s)
 
@@ -176,12 +177,21 @@ class _PendingGet:
         if local_reads is None:
             return False
         is_head = self._call.request.is_head
-        return local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result)
+        if not local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result):
+            return False
+        if local_reads.is_starting_downloads and not is_head:
+            # It waits as long as its barrier. A few downloads from a busy leader would make every barrier late.
+            self._fast_path.slow_call_timer.discard(self._call)
+        else:
+            self._fast_path.slow_call_timer.add(self._call, self.sent_s)
+        return True
 
     def _try_send_to_leader(self) -> bool:
         method = self._call.request.method
         read = self._client.start_read(method, file_url_path(self._path), self._range_header, self.on_response)
         self.continuation.read = read
+        if read is not None:
+            self._fast_path.slow_call_timer.add(self._call, self.sent_s)
         return read is not None
 
     def _on_local_result(self, local: LocalResponse | None) -> None:

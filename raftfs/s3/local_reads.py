@@ -28,7 +28,6 @@ from raftfs.net.local_reads import (
     ReplicaReader,
     ReplicaUnusable,
 )
-from raftfs.net.overload import AdaptiveTimeout
 from raftfs.workers import worker_count
 
 log = logging.getLogger(__name__)
@@ -63,8 +62,6 @@ class LocalReads:
         self._replica = replica
         self._store = store
         self._loop = asyncio.get_running_loop()
-        # Giving up on a busy node would send all reads through it, and make it busier.
-        self._barrier_latency = AdaptiveTimeout(self._loop.time)
         self._queued: list[_Read] = []  # Invariant: no barrier that was already sent is used for these.
         self._server: asyncio.Task[None] | None = None  # serves ``_queued``
         self._reporter: asyncio.Task[None] | None = None
@@ -79,6 +76,7 @@ class LocalReads:
         self._has_warned = False  # since the last success
         self._skipped_keys: set[str] = set()  # the node has declined them since the last heartbeat
         self._downloads = Counter[int]()  # by revision
+        self._download_started_s = -math.inf
         self._results = Counter[str]()  # since the last heartbeat
         self._bytes = 0  # likewise
 
@@ -93,13 +91,19 @@ class LocalReads:
         await asyncio.gather(*tasks, return_exceptions=True)
         await self._replica.close()
 
+    @property
+    def is_starting_downloads(self) -> bool:
+        """True if long reads have just been served locally, so that the next reads are probably long too."""
+        return self._problem is None and self._loop.time() - self._download_started_s < limits.LOCAL_READ_BARRIER_S_MAX
+
     def try_start(
         self, client: GatewayClient, path: str, is_head: bool, byte_range: str | None, on_result: ResultCallback
     ) -> bool:
         """Start a read with the token of ``client``, or return False if it must be sent to the leader."""
         key = client.token_digest
         leader_url = client.cached_leader_url
-        if self._problem is not None and self._loop.time() < self._paused_until_s:
+        # After a pause, one batch finds out whether the node is back.
+        if self._problem is not None and (self._server is not None or self._loop.time() < self._paused_until_s):
             self.count(self._problem.reason)
             return False
         if leader_url is None or key in self._skipped_keys:
@@ -153,7 +157,7 @@ class LocalReads:
 
     async def _find_member_url(self) -> str:
         try:
-            async with asyncio.timeout(limits.READ_TRY_S):
+            async with asyncio.timeout(limits.LOCAL_READ_BARRIER_S_MAX):
                 member = await self._replica.identify_member()
                 self._member_url = await self._store.find_member_url(member.cluster_id, member.id)
         except TimeoutError:
@@ -165,14 +169,10 @@ class LocalReads:
 
     async def _request_barrier(self, url: str, keys: Collection[str]) -> bytes:
         target = f"{BARRIER_TARGET}?keys={'.'.join(keys)}&{self._replica.barrier_query()}"
-        timeout_s = self._barrier_latency.load_adjusted_timeout_s(limits.SLOW_S)
-        sent_s = self._loop.time()
         try:
-            barrier = await self._store.get_from_member(url, target, timeout_s)
+            return await self._store.get_from_member(url, target, limits.LOCAL_READ_BARRIER_S_MAX)
         except RaftfsError as error:
             raise ReplicaUnusable("node", error.detail) from None
-        self._barrier_latency.record_delay(self._loop.time() - sent_s)
-        return barrier
 
     def _pause(self, problem: ReplicaUnusable, batch: list[_Read]) -> None:
         now_s = self._loop.time()
@@ -206,6 +206,7 @@ class LocalReads:
             if len(self._downloads) >= limits.LOCAL_READ_REVISIONS_MAX:
                 self.on_fallback(read, "unsupported")
                 return
+            self._download_started_s = self._loop.time()
             response = msgspec.structs.replace(response, stream=partial(self._download, response.stream, revision))
         else:
             self.count("local")

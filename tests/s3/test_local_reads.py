@@ -282,11 +282,22 @@ def test_only_long_reads_are_local_without_concurrency(site: Site) -> None:
     with gateway(site.cluster, site.cluster.data_dir("n1"), limits.LOCAL_READ_BUSY_READS_DEFAULT) as url:
         quiet = site._replace(beside=url)
         quiet.repeat_until("concurrency", partial(quiet.get, "/bucket/small"))
-        assert quiet.locally("/bucket/large").endswith(LARGE)
-        assert quiet.locally("/bucket/large", Range="bytes=1-2000000").endswith(LARGE[1:2000001])
         before = site.node_reads()
         assert quiet.get("/bucket/small") == b"small"
         assert site.node_reads() == before + 1
+        assert quiet.locally("/bucket/large").endswith(LARGE)
+        assert quiet.locally("/bucket/large", Range="bytes=1-2000000").endswith(LARGE[1:2000001])
+
+
+def test_key_that_only_downloads_gets_local_reads_after_a_few_requests(site: Site) -> None:
+    with gateway(site.cluster, site.cluster.data_dir("n1")) as url:
+        new = site._replace(beside=url)
+        for _ in range(limits.CLIENT_SHORTCUT_REQUESTS // 2):
+            before = site.node_reads()
+            assert new.get("/bucket/large") == LARGE
+            if site.node_reads() == before:
+                return
+        pytest.fail("no download was local")
 
 
 def test_wrong_directory_is_never_read(site: Site, tmp_path: Path) -> None:

@@ -106,6 +106,10 @@ class DirectRouter:
             return None
         return self._leader_url
 
+    def discover_soon(self) -> None:
+        """Discover the members with the next request, however few there have been."""
+        self._requests = max(self._requests, limits.CLIENT_SHORTCUT_REQUESTS)
+
     def refresh_soon(self) -> None:
         """Discover the members again with the next request, unless that has just been done."""
         if asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MIN:
