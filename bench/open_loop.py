@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import re
+import ssl
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
 from typing import Final, NamedTuple, cast
+from urllib.parse import urlsplit
 
 CONNECTIONS_MAX: Final = 6000
 TIMEOUT_S: Final = 30.0
@@ -49,9 +51,10 @@ class Record(NamedTuple):
 class Generator:
     """The connections to one server. Each request gets an idle one or a new one, and is never retried."""
 
-    def __init__(self, url: str, make_exchange: Callable[[], Exchange]) -> None:
-        host, _, port = url.removeprefix("http://").partition(":")
+    def __init__(self, url: str, make_exchange: Callable[[], Exchange], tls: ssl.SSLContext | None = None) -> None:
+        host, _, port = urlsplit(url).netloc.partition(":")
         self._address = host, int(port)
+        self._tls = tls
         self._make_exchange = make_exchange
         self._loop = asyncio.get_running_loop()
         self.records: list[Record] = []
@@ -115,7 +118,7 @@ class Generator:
 
     async def _connect(self, connection: _Connection) -> None:
         try:
-            await self._loop.create_connection(lambda: connection, *self._address)
+            await self._loop.create_connection(lambda: connection, *self._address, ssl=self._tls)
         except OSError as error:
             connection.fail(f"cannot connect: {error}")
 

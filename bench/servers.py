@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 import urllib.request
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -10,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from bench import machine, namespace, processes
 from bench.results import RAFTFS
@@ -43,7 +45,7 @@ class Endpoint:
     node_pids: list[int] = field(default_factory=list)
 
     def signer(self) -> Signer:
-        return Signer(self.url.removeprefix("http://"), self.access_key, self.secret_key)
+        return Signer(urlsplit(self.url).netloc, self.access_key, self.secret_key)
 
 
 def pids_of(cluster: LocalCluster, names: Iterable[str] | None = None) -> list[int]:
@@ -75,7 +77,7 @@ def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
     variables = cluster.s3_environment
     keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
     node_pids = pids_of(cluster, cluster.nodes)
-    return _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys, node_pids))
+    return _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys, node_pids), cluster.ca)
 
 
 @contextmanager
@@ -128,18 +130,22 @@ def _seaweedfs(directory: Path) -> Iterator[Endpoint]:
         yield _with_bucket(Endpoint(f"http://{_HOST}:{s3_port}", pids))
 
 
-def _with_bucket(endpoint: Endpoint) -> Endpoint:
+def _with_bucket(endpoint: Endpoint, ca: Path | None = None) -> Endpoint:
     """Create the bucket, and wait until it accepts an object."""
     for path, body in ((f"/{BUCKET}", b""), (f"/{BUCKET}/ready", bytes(4096))):
         headers = endpoint.signer().headers("PUT", path, payload_sha256="UNSIGNED-PAYLOAD")
         headers["Content-Type"] = "application/octet-stream"
         request = urllib.request.Request(endpoint.url + path, body, headers, method="PUT")
-        processes.wait_for(partial(succeeds, request), endpoint.url)
+        processes.wait_for(partial(succeeds, request, ca), endpoint.url)
     return endpoint
 
 
-def succeeds(request: urllib.request.Request | str) -> bool:
-    with _OPENER.open(request, timeout=30):
+def succeeds(request: urllib.request.Request | str, ca: Path | None = None) -> bool:
+    opener = _OPENER
+    if ca is not None:
+        https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca))
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+    with opener.open(request, timeout=30):
         return True
 
 

@@ -14,6 +14,7 @@ import os
 import re
 import resource
 import shutil
+import ssl
 import statistics
 import sys
 from collections import Counter
@@ -23,6 +24,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
+from urllib.parse import urlsplit
 
 import uvloop
 
@@ -47,6 +49,7 @@ _QUIET_PER_S: Final = 2.0
 _QUIET_SHARE_MAX: Final = 0.1  # of the capacity
 _WEBDAV_ADDRESS: Final = "127.0.0.1:9400"
 _PEER: Final = "MinIO"
+_WITH_TLS: Final = "raftfs with TLS"
 
 
 class Workload(NamedTuple):
@@ -85,13 +88,15 @@ class System:
     pids: list[int]
     storage_pids: list[int]
     cluster: LocalCluster | None = None
+    tls: ssl.SSLContext | None = None
 
 
 def measure(run: Run) -> None:
     run.result.versions[_PEER] = processes.version("minio")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     plans = [(workload, name) for workload in _WORKLOADS for name in (RAFTFS, _PEER)]
-    plans += [(_MEDIUM_PUT, name) for name in _SYSTEMS if name not in (RAFTFS, _PEER)]
+    plans += [(_MEDIUM_PUT, name) for name in _SYSTEMS if name not in (RAFTFS, _PEER, _WITH_TLS)]
+    plans.append((Workload("Put 1 MiB", "PUT", _MIB), _WITH_TLS))  # enough to fill the buffers of a connection
     for _ in run.rounds(1):
         run.result.rounds = 1
         for is_throttled, (workload, name) in itertools.product((False, True), plans):
@@ -150,12 +155,13 @@ def _signed_by(signer: Signer) -> Authorize:
 
 
 @contextmanager
-def _raftfs_s3(directory: Path) -> Iterator[System]:
-    with LocalCluster(nodes=3, dir=directory, s3=True) as cluster, cluster.client() as fs:
+def _raftfs_s3(directory: Path, *, tls: bool = False) -> Iterator[System]:
+    with LocalCluster(nodes=3, dir=directory, s3=True, tls=tls) as cluster, cluster.client() as fs:
         endpoint = servers.raftfs_endpoint(cluster)
-        quiet = Signer(endpoint.url.removeprefix("http://"), "quiet", fs.token_create("quiet", ["writer:/"], s3=True))
+        quiet = Signer(urlsplit(endpoint.url).netloc, "quiet", fs.token_create("quiet", ["writer:/"], s3=True))
         keys = _signed_by(endpoint.signer()), _signed_by(quiet)
-        yield System(endpoint.url, f"/{BUCKET}", *keys, endpoint.pids, endpoint.node_pids, cluster)
+        context = ssl.create_default_context(cafile=cluster.ca) if tls else None
+        yield System(endpoint.url, f"/{BUCKET}", *keys, endpoint.pids, endpoint.node_pids, cluster, context)
 
 
 @contextmanager
@@ -200,6 +206,7 @@ def _raftfs_webdav(directory: Path) -> Iterator[System]:
 _SYSTEMS: Final = {
     RAFTFS: _raftfs_s3,
     _PEER: _minio,
+    _WITH_TLS: partial(_raftfs_s3, tls=True),
     "WebDAV gateway": _raftfs_webdav,
     "frontend": _raftfs_with_tokens,
     "leader's HTTP API": _raftfs_leader,
@@ -237,7 +244,7 @@ class _Requests:
 
     def _head(self, key: Authorize, method: str, suffix: str, size: int | None = None) -> bytes:
         target = self._system.prefix + suffix
-        lines = [f"{method} {target} HTTP/1.1", f"Host: {self._system.url.removeprefix('http://')}"]
+        lines = [f"{method} {target} HTTP/1.1", f"Host: {urlsplit(self._system.url).netloc}"]
         lines += map(": ".join, key(method, target).items())
         if size is not None:
             lines.append(f"Content-Length: {size}")
@@ -248,7 +255,7 @@ async def _prepare(system: System, workload: Workload, factory: ObjectFactory) -
     stored = [factory.new("stored", workload.size) for _ in range(workload.stored)]
     requests = _Requests(system, workload, factory)
     pending = iter(stored)
-    generator = Generator(system.url, lambda: requests.put(system.busy_key, next(pending)))
+    generator = Generator(system.url, lambda: requests.put(system.busy_key, next(pending)), system.tls)
     await generator.run_batch(len(stored), clients=8)
     verify(all(one.outcome is Outcome.COMPLETED for one in generator.records), "the objects could not be stored")
     return stored
@@ -260,8 +267,8 @@ async def _prepare(system: System, workload: Workload, factory: ObjectFactory) -
 async def _overload(run: Run, system: System, requests: _Requests, clients: int) -> dict[str, float]:
     """Return the figures of one measurement, by the names of their columns."""
     loop, seconds = asyncio.get_running_loop(), run.options.overload_seconds
-    busy = Generator(system.url, partial(requests.next, system.busy_key))
-    quiet = Generator(system.url, partial(requests.next, system.quiet_key))
+    busy = Generator(system.url, partial(requests.next, system.busy_key), system.tls)
+    quiet = Generator(system.url, partial(requests.next, system.quiet_key), system.tls)
     await busy.run_batch(4, clients=2)  # the first requests fill caches
     busy.records.clear()
     capacity_before = await _measure_capacity(busy, clients)
@@ -276,7 +283,7 @@ async def _overload(run: Run, system: System, requests: _Requests, clients: int)
     watching = asyncio.create_task(quiet.run_open_loop(quiet_per_s, seconds + _AFTERWARDS_S))
     await busy.run_open_loop(capacity_before * _LOAD_FACTOR, seconds)
     # Recovery is measured with the busy key, whose requests wait behind its own backlog.
-    afterwards = Generator(system.url, partial(requests.next, system.busy_key))
+    afterwards = Generator(system.url, partial(requests.next, system.busy_key), system.tls)
     draining = asyncio.create_task(busy.finish())
     uploads, _ = await asyncio.gather(
         _count_idle_uploads(system, ended_s + _CLEANUP_S), afterwards.run_open_loop(quiet_per_s, _AFTERWARDS_S)
@@ -288,21 +295,20 @@ async def _overload(run: Run, system: System, requests: _Requests, clients: int)
     recovery_s = _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s)
     capacity = capacity_before
     if recovery_s < _CLEANUP_S:  # the speed of a shared machine drifts, so measure it again
-        again = Generator(system.url, partial(requests.next, system.busy_key))
+        again = Generator(system.url, partial(requests.next, system.busy_key), system.tls)
         capacity = (capacity_before + await _measure_capacity(again, clients)) / 2
 
     verify(all(one.outcome is not Outcome.WRONG for one in busy.records), "a response had the wrong content")
     completed = [one for one in busy.records if one.outcome is Outcome.COMPLETED]
-    both_keys = [*busy.records, *quiet.records]
-    completed_in_time = sum(one.outcome is Outcome.COMPLETED and one.ended_s <= ended_s for one in both_keys)
-    served = [one.outcome is Outcome.COMPLETED for one in quiet.records if one.sent_s < ended_s]
+    quiet_records = [one for one in quiet.records if one.sent_s < ended_s]
+    served = [one.outcome is Outcome.COMPLETED for one in quiet_records]
     failures = Counter(one.detail for one in busy.records if one.outcome is Outcome.FAILED)
     for detail, count in failures.most_common(3):
         print(f"  {count} times {detail}", flush=True)
     values = {
         "capacity, /s": capacity,
         "sent, % of it": 100 * len(busy.records) / seconds / capacity,
-        "completed, % of it": 100 * completed_in_time / seconds / capacity,
+        "completed, % of it": 100 * _completed_per_s([*busy.records, *quiet_records], started_s, seconds) / capacity,
         "p99, s": _p99([_latency_s(one) for one in completed]),
         "resets and timeouts": failures.total(),
         "second key served, %": 100 * statistics.mean(served),
@@ -320,9 +326,15 @@ async def _measure_capacity(generator: Generator, clients: int) -> float:
     started_s = asyncio.get_running_loop().time()
     await generator.run_closed_loop(clients, _CAPACITY_S)
     await generator.finish()
-    ends_s = [one.ended_s for one in generator.records if one.outcome is Outcome.COMPLETED]
-    verify(bool(ends_s), f"no request completed: {generator.records[-1].detail}")
-    return len(ends_s) / (max(ends_s) - started_s)
+    capacity = _completed_per_s(generator.records, started_s, _CAPACITY_S)
+    verify(capacity > 0, f"no request completed: {generator.records[-1].detail}")
+    return capacity
+
+
+def _completed_per_s(records: Sequence[Record], started_s: float, seconds: float) -> float:
+    """Return the throughput from the start of a load until its last success, or its end if that is later."""
+    ends_s = [one.ended_s for one in records if one.outcome is Outcome.COMPLETED]
+    return len(ends_s) / (max([started_s + seconds, *ends_s]) - started_s)
 
 
 def _latency_s(record: Record) -> float:
