@@ -13,9 +13,16 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
+from raftfs.limits import (
+    TLS_HANDSHAKE_S_MAX,
+    TLS_HANDSHAKES_MAX,
+    TLS_LARGE_BUFFERS_CONNECTIONS_MAX,
+    TLS_REFUSALS_LOGGED_MAX,
+)
 from raftfs.net.resolver import RESOLVER
+from raftfs.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.net.tls import Contexts
+from raftfs.workers import per_worker
 
 log = logging.getLogger(__name__)
 
@@ -34,6 +41,7 @@ class TlsListener:
 
     A connection that does not start with a TLS handshake is sent the response that ``plain`` builds from its first
     bytes, and is closed. At most ``handshakes_max`` handshakes run at once, each for up to ``handshake_s`` seconds.
+    If there are many handshakes and established connections (``count_connections``), new ones get small buffers.
     """
 
     def __init__(
@@ -45,6 +53,7 @@ class TlsListener:
         plain: Callable[[bytes], bytes] = lambda _: b"",
         handshakes_max: int = TLS_HANDSHAKES_MAX,
         handshake_s: float = TLS_HANDSHAKE_S_MAX,
+        count_connections: Callable[[], int] = lambda: 0,
     ) -> None:
         self.sockets: list[socket.socket] = []
         self.rejected_count = 0
@@ -55,6 +64,7 @@ class TlsListener:
         self._plain_text_response = plain
         self._handshakes_max = handshakes_max
         self._handshake_s = handshake_s
+        self._count_connections = count_connections
         self._handshakes: dict[asyncio.Task[None], None] = {}  # in progress, oldest first
         self._last_logged_s: dict[tuple[str, str], float] = {}  # by (address, reason)
 
@@ -139,9 +149,12 @@ class TlsListener:
         duplicate = conn.dup()
         duplicate.setblocking(False)
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(
-                self._factory, conn, ssl=self._tls.server, ssl_handshake_timeout=self._handshake_s
-            )
+            if self._count_connections() + len(self._handshakes) > per_worker(TLS_LARGE_BUFFERS_CONNECTIONS_MAX):
+                await accept_with_small_buffers(self._factory(), conn, self._tls.server, self._handshake_s)
+            else:
+                await asyncio.get_running_loop().connect_accepted_socket(
+                    self._factory, conn, ssl=self._tls.server, ssl_handshake_timeout=self._handshake_s
+                )
         except ssl.SSLError as error:
             with contextlib.suppress(OSError):
                 await _send_and_linger(duplicate, getattr(error, "alert", b""))

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import ssl
 from collections.abc import Iterator
+from contextlib import AsyncExitStack
 from urllib.parse import urlsplit
 
 import boto3
 import pytest
 from botocore.config import Config
 
+from bench.machine import peak_rss_bytes
 from bench.open_loop import Exchange, Generator, Outcome
 from bench.signing import Signer
 from raftfs.testing import LocalCluster
@@ -26,6 +29,12 @@ def cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
+def put_head(signer: Signer, host: str, target: str, size: int) -> bytes:
+    headers = {"Host": host, "Content-Length": size} | signer.headers("PUT", target, "UNSIGNED-PAYLOAD")
+    lines = [f"PUT {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
+    return "\r\n".join(lines).encode()
+
+
 async def test_sdk_retries_a_rejection_and_rejected_puts_store_nothing(cluster: LocalCluster) -> None:
     variables = cluster.s3_environment
     url, keys = variables["AWS_ENDPOINT_URL"], (variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
@@ -38,11 +47,7 @@ async def test_sdk_retries_a_rejection_and_rejected_puts_store_nothing(cluster: 
     signer, numbers = Signer(urlsplit(url).netloc, *keys), itertools.count()
 
     def next_put() -> Exchange:
-        target = f"/data/load/{next(numbers)}"
-        headers = {"Host": urlsplit(url).netloc, "Content-Length": len(BODY)}
-        headers |= signer.headers("PUT", target, "UNSIGNED-PAYLOAD")
-        lines = [f"PUT {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
-        return Exchange("\r\n".join(lines).encode(), BODY)
+        return Exchange(put_head(signer, urlsplit(url).netloc, f"/data/load/{next(numbers)}", len(BODY)), BODY)
 
     generator = Generator(url, next_put)
     cluster.pause("n1")
@@ -66,3 +71,22 @@ async def test_sdk_retries_a_rejection_and_rejected_puts_store_nothing(cluster: 
         assert completed <= len(list(fs.list("/data/load"))) <= completed + len(failures)
     assert "overloaded: medium uploads" in cluster.log_tail("s3", 1000)
     s3.close()
+
+
+async def test_hundreds_of_tls_connections_hold_little_memory() -> None:
+    count, body = 400, bytes(500_000)
+    with run_cluster(nodes=1, s3=True, tls=True) as cluster, cluster.client() as fs:
+        fs.mkdir("/data")
+        variables, pid = cluster.s3_environment, cluster.pid("s3")
+        assert pid is not None
+        url = urlsplit(variables["AWS_ENDPOINT_URL"])
+        signer = Signer(url.netloc, variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
+        context = ssl.create_default_context(cafile=cluster.ca)
+        before = peak_rss_bytes(pid)
+        async with AsyncExitStack() as stack:
+            for _ in range(count):
+                reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=context)
+                stack.callback(writer.transport.abort)
+                writer.write(put_head(signer, url.netloc, "/data/key", len(body)) + body)
+                assert (await reader.readline()).startswith(b"HTTP/1.1 200 ")
+            assert peak_rss_bytes(pid) - before < count * 450_000  # with large buffers only, 650,000 each

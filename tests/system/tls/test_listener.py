@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import shutil
 import socket
 import ssl
@@ -31,7 +32,7 @@ class Echo(asyncio.Protocol):
 
 
 @asynccontextmanager
-async def running_listener(ca: Path, **limits: float) -> AsyncIterator[tuple[TlsListener, int]]:
+async def running_listener(ca: Path, **limits: object) -> AsyncIterator[tuple[TlsListener, int]]:
     files = valid_certificate(ca, "server")
     tls = LoadedContexts(server_context(files.cert, files.key), None, None)
     listener = TlsListener("test", tls, Echo, **limits)  # type: ignore[arg-type]
@@ -51,6 +52,18 @@ async def echo_succeeds(port: int) -> bool:
     response = await reader.readexactly(2)
     writer.close()
     return response == b"hi"
+
+
+async def test_connection_with_small_buffers_carries_data_and_reports_a_failed_handshake(tmp_path: Path) -> None:
+    async with running_listener(tmp_path, count_connections=lambda: 1000) as (listener, port):
+        with pytest.raises(ssl.SSLCertVerificationError):
+            await asyncio.open_connection("127.0.0.1", port, ssl=ssl.create_default_context())
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=unverified_context())
+        data = os.urandom(3_000_000)
+        writer.write(data)
+        assert await reader.readexactly(len(data)) == data
+        writer.close()
+        assert listener.rejected_count == 1
 
 
 PARTIAL_HANDSHAKES = {

@@ -1,0 +1,39 @@
+"""TLS connections that hold little memory.
+
+The event loop's own TLS connections read 256 KiB at once, into two buffers that never shrink. After one large request,
+even a rejected one, such a connection holds about a megabyte. These hold a tenth of that, and take more CPU time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from asyncio.sslproto import SSLProtocol
+
+from raftfs.limits import TLS_SMALL_READ_BYTES
+
+
+class _SmallBufferProtocol(SSLProtocol):
+    """asyncio has no argument for the size of reads. Its protocol works on uvloop too."""
+
+    max_size = TLS_SMALL_READ_BYTES
+
+
+async def accept_with_small_buffers(
+    protocol: asyncio.BaseProtocol, conn: socket.socket, context: ssl.SSLContext, handshake_s: float
+) -> None:
+    """Like ``loop.connect_accepted_socket`` with TLS."""
+    loop = asyncio.get_running_loop()
+    handshake: asyncio.Future[None] = loop.create_future()
+    tls = _SmallBufferProtocol(loop, protocol, context, handshake, server_side=True, ssl_handshake_timeout=handshake_s)
+    tls._set_read_buffer_limits(TLS_SMALL_READ_BYTES // 2)  # a paused connection stops after one more read
+    transport = None
+    try:
+        transport, _ = await loop.connect_accepted_socket(lambda: tls, conn)
+        await handshake
+    except BaseException:
+        handshake.cancel()
+        if transport is not None:
+            transport.close()
+        raise
