@@ -203,7 +203,7 @@ def _raftfs_webdav(directory: Path) -> Iterator[System]:
             yield system
 
 
-_SYSTEMS: Final = {
+_SYSTEMS: Final[dict[str, Callable[[Path], AbstractContextManager[System]]]] = {
     RAFTFS: _raftfs_s3,
     _PEER: _minio,
     _WITH_TLS: partial(_raftfs_s3, tls=True),

@@ -7,6 +7,7 @@ even a rejected one, such a connection holds about a megabyte. These hold a tent
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import ssl
 from asyncio.sslproto import SSLProtocol
@@ -26,8 +27,10 @@ async def accept_with_small_buffers(
     """Like ``loop.connect_accepted_socket`` with TLS."""
     loop = asyncio.get_running_loop()
     handshake: asyncio.Future[None] = loop.create_future()
-    tls = _SmallBufferProtocol(loop, protocol, context, handshake, server_side=True, ssl_handshake_timeout=handshake_s)
-    tls._set_read_buffer_limits(TLS_SMALL_READ_BYTES // 2)  # a paused connection stops after one more read
+    timeout_s = math.ceil(handshake_s)
+    tls = _SmallBufferProtocol(loop, protocol, context, handshake, server_side=True, ssl_handshake_timeout=timeout_s)
+    # A paused connection stops after one more read.
+    tls._set_read_buffer_limits(TLS_SMALL_READ_BYTES // 2)  # type: ignore[attr-defined]
     transport = None
     try:
         transport, _ = await loop.connect_accepted_socket(lambda: tls, conn)
