@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from raftfs.client.api.compose import Held as Held
     from raftfs.client.api.compose import Slice as Slice
     from raftfs.client.api.leases import HeldLease as HeldLease
-    from raftfs.client.api.open_files import AsyncReader as AsyncReader
-    from raftfs.client.api.open_files import AsyncTextReader as AsyncTextReader
     from raftfs.client.api.open_files import AsyncTextWriter as AsyncTextWriter
     from raftfs.client.api.open_files import AsyncWriter as AsyncWriter
+    from raftfs.client.api.readers import AsyncReader as AsyncReader
+    from raftfs.client.api.readers import AsyncTextReader as AsyncTextReader
     from raftfs.client.api.transactions import Transaction as Transaction
     from raftfs.client.api.transfer import BothSummary as BothSummary
     from raftfs.client.api.transfer import RestoreSummary as RestoreSummary
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 _MODULES = {
     "AsyncClient": "async_client",
-    "AsyncReader": "api.open_files",
-    "AsyncTextReader": "api.open_files",
+    "AsyncReader": "api.readers",
+    "AsyncTextReader": "api.readers",
     "AsyncTextWriter": "api.open_files",
     "AsyncWriter": "api.open_files",
     "BothSummary": "api.transfer",

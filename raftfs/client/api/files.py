@@ -11,8 +11,6 @@ from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.open_files import (
-    AsyncReader,
-    AsyncTextReader,
     AsyncTextWriter,
     AsyncWriter,
     BinaryMode,
@@ -21,6 +19,7 @@ from raftfs.client.api.open_files import (
     encoding_for_append,
     parse_mode,
 )
+from raftfs.client.api.readers import AsyncReader, AsyncTextReader
 from raftfs.client.http import encoding
 from raftfs.client.http.body import SeekableBody, Source, open_body
 from raftfs.client.http.download import check_byte_range, enforce_call_timeout, open_download, pin_file_version

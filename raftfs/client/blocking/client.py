@@ -19,7 +19,8 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.loop_thread import EventLoopThread
-from raftfs.client.blocking.open_files import RawReader, RawWriter, ReadWriteFile, WritableFile, WritableTextFile
+from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
+from raftfs.client.blocking.reader import RawReader
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import Configured, Options

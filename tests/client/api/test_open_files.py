@@ -17,7 +17,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.blocking.open_files import RawReader
+from raftfs.client.blocking.reader import RawReader
 from tests.support.scripted_server import ScriptedServer, content
 
 SAMPLE = os.urandom(300_000)
