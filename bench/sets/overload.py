@@ -43,8 +43,6 @@ _LOAD_FACTOR: Final = 5
 _THROTTLED_SHARE: Final = 0.1
 _CAPACITY_S: Final = 4.0
 _AFTERWARDS_S: Final = 6.0  # for which latency is watched after the load
-_CLEANUP_S: Final = 5.0  # after which uploads are counted
-_IDLE_UPLOAD_S: Final = 2
 _QUIET_PER_S: Final = 2.0
 _QUIET_SHARE_MAX: Final = 0.1  # of the capacity
 _WEBDAV_ADDRESS: Final = "127.0.0.1:9400"
@@ -257,7 +255,8 @@ async def _prepare(system: System, workload: Workload, factory: ObjectFactory) -
     pending = iter(stored)
     generator = Generator(system.url, lambda: requests.put(system.busy_key, next(pending)), system.tls)
     await generator.run_batch(len(stored), clients=8)
-    verify(all(one.outcome is Outcome.COMPLETED for one in generator.records), "the objects could not be stored")
+    for one in generator.records:
+        verify(one.outcome is Outcome.COMPLETED, f"an object could not be stored: {one.outcome.value} {one.detail}")
     return stored
 
 
@@ -285,16 +284,15 @@ async def _overload(run: Run, system: System, requests: _Requests, clients: int)
     # Recovery is measured with the busy key, whose requests wait behind its own backlog.
     afterwards = Generator(system.url, partial(requests.next, system.busy_key), system.tls)
     draining = asyncio.create_task(busy.finish())
-    uploads, _ = await asyncio.gather(
-        _count_idle_uploads(system, ended_s + _CLEANUP_S), afterwards.run_open_loop(quiet_per_s, _AFTERWARDS_S)
-    )
+    await afterwards.run_open_loop(quiet_per_s, _AFTERWARDS_S)
     await asyncio.gather(watching, draining, afterwards.finish())
     await quiet.finish()
+    uploads = _count_uploads(system)
     peak_bytes = max(map(machine.peak_rss_bytes, system.pids))
     elections = _term(system) - term_before
     recovery_s = _recovery_s([*busy.records, *afterwards.records], ended_s, normal_s)
     capacity = capacity_before
-    if recovery_s < _CLEANUP_S:  # the speed of a shared machine drifts, so measure it again
+    if recovery_s < _AFTERWARDS_S:  # the speed of a shared machine drifts, so measure it again
         again = Generator(system.url, partial(requests.next, system.busy_key), system.tls)
         capacity = (capacity_before + await _measure_capacity(again, clients)) / 2
 
@@ -364,11 +362,8 @@ def _term(system: System) -> int:
         return fs.cluster_status().term
 
 
-async def _count_idle_uploads(system: System, at_s: float) -> int:
-    """Wait until ``at_s``, and count the unfinished uploads that receive no data."""
-    await asyncio.sleep(at_s - asyncio.get_running_loop().time())
+def _count_uploads(system: System) -> int:
     if system.cluster is None:
         return 0
     command = [sys.executable, "-m", "raftfs_cli", "uploads", "list", "--json"]
-    listed = await asyncio.to_thread(processes.output, command, system.cluster.environment)
-    return sum(upload["idle_s"] >= _IDLE_UPLOAD_S for upload in json.loads(listed)["uploads"])
+    return len(json.loads(processes.output(command, system.cluster.environment))["uploads"])
