@@ -22,6 +22,7 @@ from raftfs.models import KeyRestriction
 from raftfs.net.tokens import digest_of, s3_token
 
 _CACHE_TTL_S: Final = 10.0
+_REFRESH_S: Final = 8.0
 _CACHED_KEYS_MAX: Final = 10_000
 _IDLE_S: Final = 120.0
 
@@ -105,7 +106,7 @@ class AccessKeyCache:
             return None
         if not self._has_credentials:
             self.nodes_check_tokens = nodes_check_keys
-        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= _CACHE_TTL_S:
+        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= _REFRESH_S:
             self.nodes_check_tokens = (await self.gateway_store.whoami()).name is not None
             self._auth_checked_s = now_s
         if len(self._secrets) >= _CACHED_KEYS_MAX:
@@ -139,10 +140,18 @@ class AccessKeyCache:
             task.exception()  # mark it as retrieved: all waiting requests may have been cancelled
 
     def cached_secret(self, access_key: str) -> str | None:
-        """Return the cached secret of an access key, which may since have been revoked."""
+        """Return the cached secret of an access key, which may since have been revoked. It is refreshed before it
+        expires, so that a busy key's requests stay on the fast paths."""
         cached = self._secrets.get(access_key)
-        if cached is not None and (time.monotonic() - cached[0] < _CACHE_TTL_S or access_key in self._reads_in_flight):
-            return cached[1]  # while one request refreshes the secret, the others use the stale one
+        if cached is None:
+            return None
+        read_s, secret = cached
+        age_s = time.monotonic() - read_s
+        if age_s < _REFRESH_S or access_key in self._reads_in_flight:
+            return secret
+        if age_s < _CACHE_TTL_S:
+            self.start_secret_read(access_key)
+            return secret
         return None
 
     def has_seen(self, access_key: str) -> bool:
