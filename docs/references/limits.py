@@ -75,6 +75,8 @@ SECTIONS = {
         "LIFECYCLE_DIRECTORIES_MAX": "Directories with lifecycle rules",
         "LIFECYCLE_RULES_MAX": "Lifecycle rules per directory",
         "LEASES_MAX": "Leases",
+        "LEASE_WAITERS_MAX": "Clients that wait for leases in order; further ones poll",
+        "LEASE_HELD_REQUESTS_MAX": "Waiting clients that are notified at once; further ones poll and keep their place",
         "LEASE_MS_MAX": "Duration of a lease between renewals",
         "FOLLOWED_PATHS_MAX": "Paths that a standby cluster replicates",
     },

@@ -27,12 +27,14 @@ class RequiredAccess(Enum):
 class Route(NamedTuple):
     """One route of the API. ``path`` uses OpenAPI syntax: ``{path}`` matches any file path, and other parameters match
     one component. ``pattern`` is a regular expression with one group, for cases that ``path`` cannot express. An
-    ``endless`` response streams until either side ends it, and sends data at least every WATCH_HEARTBEAT_S."""
+    ``endless`` response streams until either side ends it, and sends data at least every WATCH_HEARTBEAT_S. The leader
+    delays the response to a ``held`` request on purpose, by up to LEASE_HOLD_S_MAX."""
 
     path: str
     methods: Mapping[str, RequiredAccess]
     pattern: str = ""
     endless: bool = False
+    held: bool = False
 
 
 def _by_path(*methods: str) -> dict[str, RequiredAccess]:
@@ -119,6 +121,7 @@ ROUTES: Final = {
     "policy": Route("/v1/policies/{name}", _by_path("GET", "PUT", "DELETE")),
     "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}),
     "lease": Route("/v1/leases/{name}", _by_path("PATCH", "DELETE"), "/v1/leases/(.*)"),
+    "waiters": Route("/v1/waiters/{name}", _by_path("POST", "DELETE"), "/v1/waiters/(.*)", held=True),
     "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
     "delegations": Route("/v1/delegations", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
     "delegations/return": Route("/v1/delegations/return", _POST_PATHS),

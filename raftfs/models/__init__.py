@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Final, Literal, Self
+from urllib.parse import quote
 
 from pydantic import (
     BaseModel,
@@ -729,6 +730,20 @@ class LeaseEntry(_Response):
     holder: str
     acquired_ms: int
     expires_ms: int
+
+    @property
+    def claim(self) -> str:
+        """The lease and its fencing token as ``NAME=TOKEN``, for the Raftfs-Lease header."""
+        return f"{quote(self.name)}={self.token}"
+
+
+class LeaseTurn(_Response):
+    """The response to a client that waits for a lease. If ``is_due`` is true, the client should acquire the lease now.
+    Otherwise ``detail`` says what it waits for. ``ticket`` determines its place in the queue."""
+
+    is_due: bool
+    ticket: int
+    detail: str
 
 
 class LeaseList(_Response):

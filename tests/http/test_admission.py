@@ -269,7 +269,7 @@ def test_routes_that_never_wait() -> None:
     unqueued = {name for name, path in examples.items() if policy.classify("GET", f"/prefix{path}", 0) is None}
     assert {name for name in unqueued if not name.startswith("cluster")} == {
         *("livez", "readyz", "metrics", "page", "watch", "whoami", "session", "token", "token/s3"),
-        *("lease", "leases", "locks", "delegations", "delegations/return"),
+        *("lease", "leases", "waiters", "locks", "delegations", "delegations/return"),
         *("local-reads/barrier", "local-reads/heartbeat"),
     }
 

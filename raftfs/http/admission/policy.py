@@ -68,7 +68,7 @@ _UNQUEUED_ROUTES: Final = frozenset(
     {
         *("livez", "readyz", "metrics", "cluster", "page"),  # monitoring and failover must work under overload
         *("lease", "leases", "locks", "delegations"),  # a delayed renewal loses its lease
-        "watch",  # mostly waits, and has its own limit
+        *("watch", "waiters"),  # they mostly wait, and have their own limits
         *("whoami", "token", "session", "local-reads"),  # for requests that another server has admitted; revocations
     }
 )

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from raftfs import errors, limits
 from raftfs.http import Request, Response, header_names
+from raftfs.http.routes import ROUTES
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.liveness import LivenessWatch, ProbeResult
@@ -287,6 +288,8 @@ class ForwardedWrite:
         loop, body = asyncio.get_running_loop(), self._request.body
         adapt = self._directory.adaptive_timeout.load_adjusted_timeout_s
         given_bytes, moved_s, complete_s, delay_s = body.delivered_bytes, loop.time(), None, adapt(limits.SLOW_S)
+        if ROUTES[self._request.route].held:  # the delay is no sign of a leader change
+            delay_s += limits.LEASE_HOLD_S_MAX
         if self._pending is not None:
             delay_s = max(limits.RETRY_PAUSE_S_MIN, self._pending.sent_s + delay_s - moved_s)
         try:

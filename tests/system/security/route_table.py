@@ -359,6 +359,11 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/leases", WRITE, 201, _NEW_LEASE),
         Row("/v1/leases", WRITE_ALL, 409, {"name": "/vault/zqLeaseName", "holder": "x"}),
     ],
+    ("waiters", "POST"): [
+        Row("/v1/waiters/team/lease?waiter=<n>", WRITE),
+        Row("/v1/waiters/vault/zqLeaseName?waiter=<n>", WRITE_ALL),
+    ],
+    ("waiters", "DELETE"): [Row("/v1/waiters/team/lease?waiter=<n>", WRITE, 204)],
     ("lease", "PATCH"): [Row("/v1/leases/team/lease", WRITE, 200, {"token": "<lease>", "ttl_s": 3600})],
     ("lease", "DELETE"): [Row("/v1/leases/team/w/<n>", WRITE, 204, None, [("POST", "/v1/leases", _NEW_LEASE)])],
     ("locks", "GET"): [Row("/v1/locks?path=/team/locked", READ)],

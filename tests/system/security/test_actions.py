@@ -100,6 +100,7 @@ CASES = [
     Case("put", "GET /v1/uploads?path=/team&beginning=<n>", alternatives="list-uploads,list-parts,abort-uploads"),
     Case("abort-uploads", "DELETE /v1/uploads/<n>", before=_UPLOAD, alternatives="put"),
     Case("lock", "POST /v1/leases", {"name": _F, "holder": "x"}),
+    Case("lock", f"POST /v1/waiters{_F}?waiter=a"),
     Case("set-retention", "POST /v1/retention", {"path": "/team/worm/<n>", **_RETENTION}, _WORM),
     Case("set-legal-hold", "POST /v1/legal-hold", {"path": "/team/worm/<n>", "legal_hold": True}, _WORM),
     Case("publish,get", "POST /v1/public", {"path": _F, "public": True}, _FILE),

@@ -1,13 +1,14 @@
-"""``/v1/leases``: exclusive locks with a time to live."""
+"""``/v1/leases`` and ``/v1/waiters``: exclusive locks with a time to live, and their queues."""
 
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
-from raftfs.errors import LeaseHeld, LeaseLost, NotFound
+from raftfs import limits
+from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost, NotFound
 from raftfs.http import Request, Response, json_response
-from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
+from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest, LeaseTurn
 from raftfs.paths import normalize
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -15,6 +16,22 @@ from raftfs.server.api.protocol.parameters import int_schema
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import visible_leases
 from raftfs.server.state import Lease, LeaseAcquire, LeaseRelease, LeaseRenew
+
+_WAITER: Final = Parameter(
+    "waiter",
+    "A random ID that the client chooses for this wait.",
+    {"type": "string", "minLength": 1, "maxLength": limits.IDEMPOTENCY_KEY_BYTES_MAX},
+    required=True,
+)
+_TICKET: Final = Parameter(
+    "ticket", "The ticket from the last response. It restores the waiter's place, also at a new leader.", int_schema()
+)
+_WAIT: Final = Parameter(
+    "wait",
+    f"How many seconds to wait for the waiter's turn. The server responds after at most {limits.LEASE_HOLD_S_MAX:g} "
+    "seconds, and at once if too many clients are waiting.",
+    {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX, "default": 0},
+)
 
 
 class LeaseRoutes(RouteGroup):
@@ -36,7 +53,10 @@ class LeaseRoutes(RouteGroup):
     )  # fmt: skip
     async def acquire(self, request: Request, write: WriteOptions, body: LeaseRequest) -> Response:
         command = LeaseAcquire(normalize(body.name), body.holder, round(body.ttl_s * 1000))
-        return json_response(_lease_json((await self.service.proposer.write(command, write)).lease), status=201)
+        result = await self.service.proposer.write(command, write)
+        if not result.replayed:
+            self.service.lease_queues.note_acquisition(command.name)
+        return json_response(_lease_json(result.lease), status=201)
 
     @json_write_endpoint(
         "PATCH /v1/leases/{name}", "Renew a lease.",
@@ -44,7 +64,9 @@ class LeaseRoutes(RouteGroup):
     )  # fmt: skip
     async def renew(self, request: Request, write: WriteOptions, body: LeaseRenewal) -> Response:
         command = LeaseRenew(normalize(request.path), body.token, round(body.ttl_s * 1000))
-        return json_response(_lease_json((await self.service.proposer.write(command, write)).lease))
+        result = await self.service.proposer.write(command, write)
+        self.service.lease_queues.wake_first(command.name)  # a renewal can shorten the lease
+        return json_response(_lease_json(result.lease))
 
     @json_write_endpoint(
         "DELETE /v1/leases/{name}",
@@ -63,7 +85,42 @@ class LeaseRoutes(RouteGroup):
     async def release(self, request: Request, write: WriteOptions) -> Response:
         command = LeaseRelease(normalize(request.path), request.query.get("token"))
         await self.service.proposer.write(command, write)
+        self.service.lease_queues.wake_first(command.name)
         return Response(status=204)
+
+    @json_write_endpoint(
+        "POST /v1/waiters/{name}",
+        "Wait for your turn to acquire a lease.",
+        text="Waiters get their turns in order of arrival. Repeat the request until `is_due` is true, and then send "
+        "`POST /v1/leases`. If that fails with `lease_held`, continue to wait. A waiter that sends no request for "
+        f"{limits.LEASE_WAITER_SILENCE_S_MAX:g} seconds is skipped. Clients that do not wait here can overtake it.",
+        query=(_WAITER, _TICKET, _WAIT),
+        headers=(),
+        responses={200: ResponseSpec("It is the waiter's turn, or the time has passed.", LeaseTurn)},
+    )
+    async def wait(self, request: Request, write: WriteOptions) -> Response:
+        place = await self.service.lease_queues.wait(
+            normalize(request.path), _waiter_id(request), request.query.get("ticket"), request.query.get("wait"), write
+        )
+        return json_response({"is_due": place.obstacle is None, "ticket": place.ticket, "detail": place.obstacle or ""})
+
+    @json_write_endpoint(
+        "DELETE /v1/waiters/{name}",
+        "Stop waiting for a lease.",
+        query=(_WAITER,),
+        headers=(),
+        responses={204: ResponseSpec("The waiter is no longer in the queue.")},
+    )
+    async def leave(self, request: Request, write: WriteOptions) -> Response:
+        await self.service.lease_queues.leave(normalize(request.path), _waiter_id(request), write)
+        return Response(status=204)
+
+
+def _waiter_id(request: Request) -> str:
+    id: str = request.query.get("waiter") or ""
+    if not 0 < len(id) <= limits.IDEMPOTENCY_KEY_BYTES_MAX:
+        raise InvalidRequest(f"query parameter 'waiter' must have 1 to {limits.IDEMPOTENCY_KEY_BYTES_MAX} characters")
+    return id
 
 
 def _lease_json(lease: Lease | None) -> dict[str, Any]:

@@ -36,6 +36,11 @@ def list_leases(db: sqlite3.Connection, now_ms: int) -> list[Lease]:
     return [Lease(*row) for row in rows]
 
 
+def describe_held_lease(lease: Lease, now_ms: int) -> str:
+    left_s = (lease.expires_at_ms - now_ms) / 1000
+    return f"{lease.holder} holds the lease {lease.name}, which expires in {left_s:.1f} s unless it is renewed"
+
+
 class Leases:
     """Applies the lease commands, which do not change the tree's revision."""
 
@@ -73,12 +78,7 @@ class Leases:
         _validate_acquire(command, rules)
         present = find_lease(self._db, command.name, now_ms)
         if present is not None:
-            left_s = (present.expires_at_ms - now_ms) / 1000
-            raise Rejected(
-                Code.LEASE_HELD,
-                f"{present.holder} holds the lease {command.name}, which expires in {left_s:.1f} s unless it is "
-                "renewed",
-            )
+            raise Rejected(Code.LEASE_HELD, describe_held_lease(present, now_ms))
         (count,) = self._db.execute("SELECT count(*) FROM lease WHERE expires_at_ms > ?", (now_ms,)).fetchone()
         if count >= rules.leases_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.leases_max} leases has been reached: release some")

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
+import pytest
+
+from raftfs import limits
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.service import Service
+from raftfs.server.service.files.lease_queues import LeaseQueues
 from tests.server.api.calls import ApiDriver
 
 
@@ -82,4 +89,97 @@ async def test_cluster_administration_rejects_a_lease_header(api: ApiDriver) -> 
     """These routes bypass the state machine, which is what checks leases."""
     await acquire_lease(api)
     status, problem = await api("POST", "cluster/leader", {}, **{"Raftfs-Lease": "job=1"})
+    assert (status, problem["code"]) == (400, "invalid_request")
+
+
+async def ask(api: ApiDriver, waiter: str, query: str = "") -> dict[str, Any]:
+    status, turn = await api("POST", f"waiters/job?waiter={waiter}&{query}")
+    assert status == 200, turn
+    return dict(turn)
+
+
+@pytest.fixture
+def service(cluster: InProcessCluster) -> Service:
+    return cluster.nodes["n1"].service
+
+
+@pytest.fixture
+def patient(service: Service) -> None:
+    """Rules out that a held request ends, or a waiter is skipped, because time has passed."""
+    service.lease_queues = LeaseQueues(service.context, service.proposer, hold_s=3600, silence_s=3600)
+
+
+async def hold(api: ApiDriver, waiter: str) -> asyncio.Task[Any]:
+    task = asyncio.create_task(api("POST", f"waiters/job?waiter={waiter}&wait=3600", Raftfs_Timeout="3600"))
+    await asyncio.sleep(0.05)
+    assert not task.done()
+    return task
+
+
+async def is_due(held: asyncio.Task[Any]) -> bool:
+    _, turn = await asyncio.wait_for(held, 60)
+    return bool(turn["is_due"])
+
+
+@pytest.mark.usefixtures("patient")
+async def test_release_expiry_and_leaving_each_wake_only_the_next_waiter(api: ApiDriver) -> None:
+    await acquire_lease(api)
+    first, second, third = [await hold(api, waiter) for waiter in "abc"]
+    await api("DELETE", "leases/job")
+    assert await is_due(first)
+    assert "has waited longer" in (await ask(api, "late"))["detail"]
+    token = (await acquire_lease(api))["token"]
+    assert "me holds the lease" in (await ask(api, "late"))["detail"]
+    assert not second.done()
+
+    await api("PATCH", "leases/job", {"token": token, "ttl_s": 0.1})
+    assert await is_due(second)
+    assert not third.done()
+    assert (await api("DELETE", "waiters/job?waiter=b"))[0] == 204
+    assert await is_due(third)
+
+
+@pytest.mark.usefixtures("patient")
+async def test_ticket_restores_a_place_and_a_delayed_request_does_not(api: ApiDriver) -> None:
+    await acquire_lease(api)
+    await api("DELETE", "waiters/job?waiter=left")
+    await ask(api, "left", "ticket=1")
+    await ask(api, "future", f"ticket={2**50}")
+    ticket = (await ask(api, "new"))["ticket"]
+    await ask(api, "old", f"ticket={ticket - 60_000}")
+    await api("DELETE", "leases/job")
+    assert [(await ask(api, waiter))["is_due"] for waiter in ("new", "future", "old")] == [False, False, True]
+    await api("DELETE", "waiters/job?waiter=old")
+    assert [(await ask(api, waiter))["is_due"] for waiter in ("new", "future")] == [False, True]
+
+
+async def test_silent_waiter_is_skipped(api: ApiDriver, service: Service) -> None:
+    service.lease_queues = LeaseQueues(service.context, service.proposer, hold_s=3600, silence_s=0.2)
+    assert (await ask(api, "dead"))["is_due"]
+    assert await is_due(asyncio.create_task(api("POST", "waiters/job?waiter=b&wait=3600", Raftfs_Timeout="3600")))
+    assert await api("GET", "leases") == (200, {"leases": []})
+
+
+@pytest.mark.usefixtures("patient")
+async def test_waiters_beyond_the_limit_of_held_requests_keep_their_places(api: ApiDriver) -> None:
+    await acquire_lease(api, "other")
+    await acquire_lease(api)
+    count = limits.LEASE_HELD_REQUESTS_MAX + 1
+    requests = [
+        asyncio.create_task(api("POST", f"waiters/other?waiter={number}&wait=3600", Raftfs_Timeout="3600"))
+        for number in range(count)
+    ]
+    done, held = await asyncio.wait(requests, timeout=60, return_when=asyncio.FIRST_COMPLETED)
+    assert len(done) == 1
+    assert not (await ask(api, "first", "wait=3600"))["is_due"]
+    await api("DELETE", "leases/job")
+    assert [(await ask(api, waiter))["is_due"] for waiter in ("second", "first")] == [False, True]
+    for number in range(count):
+        await api("DELETE", f"waiters/other?waiter={number}")
+    await asyncio.gather(*held)
+
+
+@pytest.mark.parametrize("query", ["", "waiter=", f"waiter={'a' * 256}", "waiter=a&wait=-1", "waiter=a&ticket=x"])
+async def test_invalid_wait_is_rejected(api: ApiDriver, query: str) -> None:
+    status, problem = await api("POST", f"waiters/job?{query}")
     assert (status, problem["code"]) == (400, "invalid_request")
