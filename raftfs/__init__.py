@@ -20,6 +20,7 @@ from raftfs.compatibility.import_aliases import AliasFinder
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient as AsyncClient
+    from raftfs.client import AsyncLease as AsyncLease
     from raftfs.client import AsyncReader as AsyncReader
     from raftfs.client import AsyncTextReader as AsyncTextReader
     from raftfs.client import AsyncTextWriter as AsyncTextWriter
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from raftfs.client import WritableFile as WritableFile
     from raftfs.client import WritableTextFile as WritableTextFile
     from raftfs.client import connect as connect
+    from raftfs.client.api.uploads import UnfinishedUpload as UnfinishedUpload
     from raftfs.client.http.body import Source as Source
     from raftfs.client.http.encoding import Ack as Ack
     from raftfs.config import NodeConfig as NodeConfig
@@ -93,6 +95,7 @@ if TYPE_CHECKING:
     from raftfs.models.lifecycle import LifecyclePass as LifecyclePass
     from raftfs.models.lifecycle import LifecyclePreview as LifecyclePreview
     from raftfs.models.lifecycle import LifecycleRule as LifecycleRule
+    from raftfs.models.monitoring import MemberUsage as MemberUsage
     from raftfs.models.object_lock import LockedVersion as LockedVersion
     from raftfs.models.object_lock import LockedVersionList as LockedVersionList
     from raftfs.models.object_lock import ObjectLockConfig as ObjectLockConfig
@@ -120,10 +123,11 @@ __version__ = "0.3.1"
 
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """
-        AsyncClient AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
+        AsyncClient AsyncLease AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
         Options Progress ReadWriteFile RestoreSummary Slice SyncSummary Transaction TreeSummary WritableFile
         WritableTextFile connect
     """,
+    "raftfs.client.api.uploads": "UnfinishedUpload",
     "raftfs.client.http.body": "Source",
     "raftfs.client.http.encoding": "Ack",
     "raftfs.config": "NodeConfig",
@@ -140,6 +144,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.models.binding_conditions": "BindingCondition",
     "raftfs.models.buckets": "Bucket CorsRule HistoryPolicy HistoryPolicyStatus NotificationRule PublicAccessBlock",
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
+    "raftfs.models.monitoring": "MemberUsage",
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
     "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails RejectedSignIn "
     "RejectedSignInList",

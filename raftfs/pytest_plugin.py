@@ -86,7 +86,7 @@ def _wait_for_newest_format(cluster: LocalCluster) -> None:
     deadline_s = time.monotonic() + _UPGRADE_S_MAX
     with cluster.client() as client:
         while time.monotonic() < deadline_s:
-            status = client.cluster_status()
+            status = client.admin.cluster.status()
             if any(member.formats and member.formats.max == status.format for member in status.members):
                 return
             time.sleep(_POLL_S)
@@ -103,6 +103,6 @@ def _read_fingerprint(cluster: LocalCluster) -> _Fingerprint | None:
     try:
         with cluster.client(cluster.node_urls[cluster.nodes[0]], direct=False) as client:
             client.stat("/")  # a linearizable read, after which this node has applied all acknowledged writes
-            return processes, client.cluster_status().applied_index
+            return processes, client.admin.cluster.status().applied_index
     except RaftfsError:
         return None

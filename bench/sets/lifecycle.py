@@ -92,19 +92,19 @@ class _Writer:
 
     async def measure_pass(self, column: str, rule: LifecycleRule, seconds: float) -> float:
         """Measure until the pass ends, or cancel it after ``seconds``. Return the time since it was due."""
-        await self._client.set_lifecycle("/many", [rule])
+        await self._client.admin.lifecycle.set("/many", [rule])
         await asyncio.sleep(LIFECYCLE_FIRST_PASS_MS / 1000)
         started, finished = time.perf_counter(), asyncio.create_task(self._wait_for_pass())
         await self.measure(column, seconds, finished)
         finished.cancel()
-        await self._client.set_lifecycle("/many", [])
+        await self._client.admin.lifecycle.set("/many", [])
         return time.perf_counter() - started
 
     async def _wait_for_pass(self) -> None:
-        while (await self._client.lifecycle("/many")).last_pass is None:  # noqa: ASYNC110 - no event reports it
+        while (await self._client.admin.lifecycle.show("/many")).last_pass is None:  # noqa: ASYNC110 - no event reports it
             await asyncio.sleep(_POLL_S)
 
 
 async def _count_versions(client: AsyncClient) -> int:
     await asyncio.sleep(1)  # until the newest version has the age of the rule
-    return (await client.lifecycle_preview("/many", [_DELETE_VERSIONS])).versions
+    return (await client.admin.lifecycle.preview("/many", [_DELETE_VERSIONS])).versions

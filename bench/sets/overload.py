@@ -156,7 +156,7 @@ def _signed_by(signer: Signer) -> Authorize:
 def _raftfs_s3(directory: Path, *, tls: bool = False) -> Iterator[System]:
     with LocalCluster(nodes=3, dir=directory, s3=True, tls=tls) as cluster, cluster.client() as fs:
         endpoint = servers.raftfs_endpoint(cluster)
-        quiet = Signer(urlsplit(endpoint.url).netloc, "quiet", fs.token_create("quiet", ["writer:/"], s3=True))
+        quiet = Signer(urlsplit(endpoint.url).netloc, "quiet", fs.admin.tokens.create("quiet", ["writer:/"], s3=True))
         keys = _signed_by(endpoint.signer()), _signed_by(quiet)
         context = ssl.create_default_context(cafile=cluster.ca) if tls else None
         yield System(endpoint.url, f"/{BUCKET}", *keys, endpoint.pids, endpoint.node_pids, cluster, context)
@@ -174,8 +174,8 @@ def _minio(directory: Path) -> Iterator[System]:
 def _raftfs_with_tokens(directory: Path) -> Iterator[System]:
     with LocalCluster(nodes=3, dir=directory, auth=True) as cluster, cluster.client() as fs:
         fs.mkdir("/new")
-        busy = {"Authorization": f"Bearer {fs.token_create('busy', ['writer:/'])}"}
-        quiet = {"Authorization": f"Bearer {fs.token_create('quiet', ['writer:/'])}"}
+        busy = {"Authorization": f"Bearer {fs.admin.tokens.create('busy', ['writer:/'])}"}
+        quiet = {"Authorization": f"Bearer {fs.admin.tokens.create('quiet', ['writer:/'])}"}
         pids = servers.pids_of(cluster), servers.pids_of(cluster, cluster.nodes)
         yield System(cluster.url, "/v1/files", lambda *_: busy, lambda *_: quiet, *pids, cluster)
 
@@ -359,7 +359,7 @@ def _term(system: System) -> int:
     if system.cluster is None:
         return 0
     with system.cluster.client() as fs:
-        return fs.cluster_status().term
+        return fs.admin.cluster.status().term
 
 
 def _count_uploads(system: System) -> int:

@@ -98,7 +98,7 @@ def _measure_migration(directory: Path, objects: int, clients: int) -> dict[str,
 def _cluster(directory: Path) -> Iterator[LocalCluster]:
     with LocalCluster(nodes=1, dir=directory, s3=True) as cluster:
         with cluster.client() as client:
-            processes.wait_for(lambda: client.cluster_status().format == FORMAT_VERSION, "raftfs")
+            processes.wait_for(lambda: client.admin.cluster.status().format == FORMAT_VERSION, "raftfs")
         yield cluster
 
 
@@ -124,7 +124,7 @@ def _content(number: int, version: int) -> bytes:
 
 def _write_two_versions(cluster: LocalCluster, keys: int) -> None:
     with cluster.client() as client:
-        client.create_bucket(BUCKET, versioning="Enabled")
+        client.buckets.create(BUCKET, versioning="Enabled")
         for version in range(2):
             for start in range(0, keys, _DIRECTORY_FILES):
                 with client.transaction() as transaction:
@@ -148,5 +148,5 @@ def _verify_copy(cluster: LocalCluster, keys: int, versions: int) -> None:
         verify(files == keys, f"the copy has {files} of {keys} files")
         for number in random.sample(range(keys), min(keys, _CHECKED_FILES)):
             path = f"/{BUCKET}/{_key(number)}"
-            found = [client.read(path, revision=one.at) for one in reversed(client.history(path).versions)]
+            found = [client.read(path, revision=one.at) for one in reversed(client.history.list(path).versions)]
             verify(found == [_content(number, version) for version in range(versions)], f"wrong versions of {path}")

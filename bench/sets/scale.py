@@ -91,12 +91,12 @@ class _Store:
 
     def _wait_until_caught_up(self) -> None:
         with self._cluster.client() as client:
-            status = client.cluster_wait(timeout=_TIMEOUT_S)
+            status = client.admin.cluster.wait(timeout=_TIMEOUT_S)
         verify(not any(member.lost_chunks for member in status.members), "chunks are lost")
 
     def generate(self) -> None:
         with self._cluster.client() as client:
-            processes.wait_for(lambda: client.cluster_status().format == FORMAT_VERSION, "raftfs")
+            processes.wait_for(lambda: client.admin.cluster.status().format == FORMAT_VERSION, "raftfs")
         self._wait_until_caught_up()
         self._cluster.down()
         large_state.add_files(self._cluster, self.files)
@@ -146,7 +146,7 @@ class _Store:
         started = time.perf_counter()
         self._cluster.start(node, wait=False)
         with self._cluster.client() as client:
-            client.cluster_replace(node, timeout=_TIMEOUT_S)
+            client.admin.cluster.replace(node, timeout=_TIMEOUT_S)
         self._wait_until_caught_up()
         elapsed_s = time.perf_counter() - started
         cpu_s = cpu_time_s(self.node_pids()) - cpu_before_s
@@ -209,19 +209,19 @@ class _Store:
         sample = random.sample(range(0, self.files, large_state.TREES), _CHECKED_FILES)
         digests = [large_state.digest(number) for number in sample]
         with self._cluster.client() as client:
-            for snapshot in client.snapshot_list():  # those of the backups
-                client.snapshot_delete(snapshot.name)
-            client.snapshot_create("before")
-            term = client.cluster_status().term
+            for snapshot in client.snapshots.list():  # those of the backups
+                client.snapshots.delete(snapshot.name)
+            client.snapshots.create("before")
+            term = client.admin.cluster.status().term
             latencies_s = [_time(client.remove, large_state.tree(0), recursive=True)]
-            client.cluster_configure({"history_age_s": 0})
+            client.admin.cluster.set_settings({"history_age_s": 0})
             latencies_s += self._write_for(client, _IDLE_S)
-            latencies_s.append(_time(client.snapshot_delete, "before"))
+            latencies_s.append(_time(client.snapshots.delete, "before"))
             deadline = time.monotonic() + _TIMEOUT_S
             while self._references_any(digests):
                 verify(time.monotonic() < deadline, "the tree was not pruned")
                 latencies_s += self._write_for(client, 1.0)
-            elections = client.cluster_status().term - term
+            elections = client.admin.cluster.status().term - term
         self.record("Longest write while a tenth is deleted and pruned", "s", max(latencies_s))
         self.record("Elections meanwhile", "elections", elections)
 

@@ -38,7 +38,7 @@ async def find_drastic_settings(client: AsyncClient, changes: Mapping[str, int |
     """Return a warning for each drastic change. The value None restores a default."""
     if _DEFAULTS.keys().isdisjoint(changes):
         return []
-    present = (await client.cluster_settings()).model_dump()
+    present = (await client.admin.cluster.settings()).model_dump()
     warnings: list[str] = []
     for name, value in changes.items():
         if name not in _DEFAULTS:
@@ -54,12 +54,12 @@ async def find_drastic_rules(client: AsyncClient, path: str, rules: Sequence[Lif
     rules = [rule for rule in rules if rule.enabled and (rule.noncurrent_s or rule.noncurrent_keep)]
     if not rules:
         return []
-    settings = await client.cluster_settings()
+    settings = await client.admin.cluster.settings()
     present: dict[str, LifecycleRule] = {}
     policy = None
     with suppress(NotFound, UpgradeUnfinished):  # a new directory or cluster has no rules
-        present = {rule.id: rule for rule in (await client.lifecycle(path)).rules if rule.enabled}
-        policy = (await client.history_policy(path)).policy
+        present = {rule.id: rule for rule in (await client.admin.lifecycle.show(path)).rules if rule.enabled}
+        policy = (await client.admin.history_policies.show(path)).policy
     age_s: float = settings.history_age_s
     versions: float = settings.history_versions
     if policy is not None:
@@ -81,7 +81,7 @@ async def find_drastic_rules(client: AsyncClient, path: str, rules: Sequence[Lif
 async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimits | None) -> list[str]:
     """Return a warning if the history policy of a directory keeps less with these limits, or after its removal."""
     try:
-        present = await client.history_policy(path)
+        present = await client.admin.history_policies.show(path)
     except (NotFound, UpgradeUnfinished):  # a new directory or cluster has no policy
         return []
     old = present.policy
@@ -92,7 +92,7 @@ async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimi
         new = with_limits(old, given)
     elif path != paths.ROOT:
         with suppress(Forbidden, NotFound):  # if in doubt, warn
-            new = (await client.history_policy(paths.split(path)[0])).policy
+            new = (await client.admin.history_policies.show(paths.split(path)[0])).policy
     if new is not None and _keeps_at_least(new, old.age_s, old.versions):
         return []
     return [
@@ -104,7 +104,7 @@ async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimi
 
 async def find_policy_below_history(client: AsyncClient, path: str, policy: HistoryPolicy) -> list[str]:
     """Return a note if the cluster's history retains versions that the policy does not."""
-    settings = await client.cluster_settings()
+    settings = await client.admin.cluster.settings()
     if _keeps_at_least(policy, settings.history_age_s, settings.history_versions):
         return []
     return [

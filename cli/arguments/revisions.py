@@ -29,13 +29,13 @@ async def resolve_revision(
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not is_snapshot_name(revision, at):
         if at is not None:
-            return await client.revision_at(at)
+            return await client.history.revision_at(at)
         return None if revision is None else StoreRevision(int(revision))
     name = revision if at is None else at
     if at is not None and parses_as_time(at):
         await _reject_name_of_snapshot(client, at)
-        return await client.revision_at(at)
-    for snapshot in await client.snapshot_list():
+        return await client.history.revision_at(at)
+    for snapshot in await client.snapshots.list():
         if snapshot.name == name:
             return snapshot.revision
     option, other = ("--revision", "a revision number") if at is None else ("--at", "a time")
@@ -50,7 +50,7 @@ async def resolve_revision(
 async def _reject_name_of_snapshot(client: AsyncClient, at: str) -> None:
     """Earlier releases took a duration such as ``1y`` for the snapshot of that name, so either may be meant."""
     with suppress(Forbidden):  # a client that may not list snapshots cannot use their names
-        for snapshot in await client.snapshot_list():
+        for snapshot in await client.snapshots.list():
             if snapshot.name == at:
                 raise InvalidRequest(
                     f'--at {at} is both a time and the name of a snapshot: write --at "{at} ago" for the time, or '

@@ -24,7 +24,7 @@ async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = Fa
     watch, deadline, lines = ErasureTracker(), WaitDeadline(), list[str]()
     while True:
         with contextlib.suppress(Unavailable, DeadlineExceeded):
-            status = await client.cluster_status()
+            status = await client.admin.cluster.status()
             previous, lines = lines, watch.describe_pending_members(status)
             if not lines:
                 break

@@ -21,10 +21,10 @@ async def reconcile_directory_tokens(
     The Secret of a removed entry stays: without it, the kubelet would not call the node plugin, whose error says what
     to do.
     """
-    names = [token.name for token in await client.token_list()]
+    names = [token.name for token in await client.admin.tokens.list()]
     registered = {name.removeprefix(TOKEN_PREFIX) for name in names if name.startswith(TOKEN_PREFIX)}
     for name in sorted(registered - grants.keys()):
-        await client.token_revoke(TOKEN_PREFIX + name, shares=True)
+        await client.admin.tokens.revoke(TOKEN_PREFIX + name, shares=True)
         report(f"revoked token {TOKEN_PREFIX}{name}")
 
     secrets = f"/api/v1/namespaces/{namespace}/secrets"
@@ -38,5 +38,5 @@ async def reconcile_directory_tokens(
             token = make_token()
             data = {TOKEN_KEY: base64.b64encode(token.encode()).decode()}
             await api.create(secrets, {"metadata": {"name": SECRET_PREFIX + name}, "data": data, "immutable": True})
-        await client.token_create(TOKEN_PREFIX + name, [grant], token=token, replace=True)
+        await client.admin.tokens.create(TOKEN_PREFIX + name, [grant], token=token, replace=True)
         report(f"registered token {TOKEN_PREFIX}{name} with {grant}")

@@ -37,7 +37,7 @@ async def prepare(
 
     async def read_identity() -> str:
         await client.revision()  # needs a quorum
-        if (identity := (await client.cluster_status()).identity) is None:
+        if (identity := (await client.admin.cluster.status()).identity) is None:
             raise Unavailable("the cluster has no identity yet")
         return identity
 
@@ -47,14 +47,16 @@ async def prepare(
     if witness is not None:
         await retry_while_unavailable(partial(_name_witness, client, witness, report), report)
     for name, (token, grants) in tokens.items():
-        await retry_while_unavailable(partial(client.token_create, name, grants, token=token, replace=True), report)
+        await retry_while_unavailable(
+            partial(client.admin.tokens.create, name, grants, token=token, replace=True), report
+        )
         report(f"registered token {name}")
 
 
 async def _name_witness(client: AsyncClient, witness: str, report: Report) -> None:
     """Set only a cluster's first placement. Later ones are the administrator's, who may be removing the witness."""
     with suppress(PreconditionFailed):
-        await client.cluster_place(copies=_WITNESS_COPIES, witness=witness, number=0)
+        await client.admin.cluster.place(copies=_WITNESS_COPIES, witness=witness, number=0)
         report(f"made {witness} the witness")
 
 
@@ -109,7 +111,7 @@ async def check_upgrade(
         return "the cluster has no quorum, so a restart cannot make it less available"
     # Kubernetes restarts the last pod first, whatever the state of the others, and then waits for it.
     try:
-        await client.cluster_wait(away=pods[-1:])
+        await client.admin.cluster.wait(away=pods[-1:])
     except DeadlineExceeded as error:
         raise Conflict(
             f"restarting a member could cost the quorum: {error.detail}. Repair that first, or skip this check with "
@@ -124,7 +126,7 @@ async def _read_best_status(options: Mapping[str, Any]) -> ClusterStatus | None:
 
     async def read(endpoint: str) -> ClusterStatus:
         async with AsyncClient(**{**options, "endpoints": [endpoint]}) as node:
-            return await node.cluster_status()
+            return await node.admin.cluster.status()
 
     requests, found = [asyncio.create_task(read(endpoint)) for endpoint in options["endpoints"]], list[ClusterStatus]()
     try:

@@ -50,7 +50,7 @@ class WitnessRollout:
         if updated != wanted or ready != wanted:
             raise Unavailable(f"of {wanted} data members, {updated} are updated and {ready} are ready")
         # Kubernetes notices a failed member only after several probes.
-        await self._client.cluster_wait(away=[self._pod])
+        await self._client.admin.cluster.wait(away=[self._pod])
 
     async def _read_stateful_set(self, name: str) -> Object:
         """Return a StatefulSet whose status describes its current specification."""

@@ -16,7 +16,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr
 from raftfs import limits, paths
 from raftfs.amounts import accept_minutes, parse_count, parse_size, parse_whole_seconds
 from raftfs.buckets import ObjectOwnership
-from raftfs.client.api.cluster import parse_grants
+from raftfs.client.api.tokens import parse_grants
 from raftfs.config import ConfigModel
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError, InvalidRequest

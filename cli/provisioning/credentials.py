@@ -37,7 +37,7 @@ class CredentialReconciler:
     async def _apply_key(self, spec: KeySpec) -> None:
         found = await self._find_plain_token(spec.id)
         write = partial(
-            self._client.token_create,
+            self._client.admin.tokens.create,
             spec.id,
             spec.grants,
             token=spec.secret,
@@ -50,13 +50,13 @@ class CredentialReconciler:
             return
         if not found.s3:
             raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
-        secret = await _unless_missing(self._client.token_s3_secret(spec.id))  # an expired key has none
+        secret = await _unless_missing(self._client.admin.tokens.s3_secret(spec.id))  # an expired key has none
         await self._change_if_different({"secret": secret != spec.secret, **_compare_limits(found, spec)}, write)
 
     async def _apply_token(self, spec: TokenSpec) -> None:
         found = await self._find_plain_token(spec.name)
         write = partial(
-            self._client.token_create,
+            self._client.admin.tokens.create,
             spec.name,
             spec.grants,
             token=spec.secret,
@@ -74,17 +74,17 @@ class CredentialReconciler:
         await self._change_if_different({"secret": has_other_secret, **_compare_limits(found, spec)}, write)
 
     async def _apply_policy(self, spec: PolicySpec) -> None:
-        found = await _unless_missing(self._client.policy(spec.name))
-        write = partial(self._client.policy_set, spec.name, spec.text)
+        found = await _unless_missing(self._client.admin.policies.show(spec.name))
+        write = partial(self._client.admin.policies.set, spec.name, spec.text)
         if found is None:
             await self._change("create", write)
         else:
             await self._change_if_different({"document": _documents_differ(found.document, spec.text)}, write)
 
     async def _apply_user(self, spec: UserSpec) -> None:
-        found = await _unless_missing(self._client.user(spec.id))
+        found = await _unless_missing(self._client.admin.users.show(spec.id))
         write = partial(
-            self._client.user_set, spec.id, secret=spec.secret, enabled=spec.enabled, policies=spec.policies
+            self._client.admin.users.set, spec.id, secret=spec.secret, enabled=spec.enabled, policies=spec.policies
         )
         if found is None:
             await self._change("create", write)
@@ -97,7 +97,7 @@ class CredentialReconciler:
         await self._change_if_different(differences, write)
 
     async def _apply_service_account(self, spec: ServiceAccountSpec) -> None:
-        found = await _unless_missing(self._client.service_account(spec.id))
+        found = await _unless_missing(self._client.admin.service_accounts.show(spec.id))
         if found is None:
             await self._change("create", partial(self._create_service_account, spec))
             return
@@ -109,23 +109,29 @@ class CredentialReconciler:
             "status": spec.enabled not in (None, found.enabled),
         }
         write = partial(
-            self._client.service_account_update, spec.id, secret=spec.secret, policy=spec.policy, enabled=spec.enabled
+            self._client.admin.service_accounts.set,
+            spec.id,
+            secret=spec.secret,
+            policy=spec.policy,
+            enabled=spec.enabled,
         )
         await self._change_if_different(differences, write)
 
     async def _create_service_account(self, spec: ServiceAccountSpec) -> None:
-        await self._client.service_account_create(spec.id, spec.secret, parent=spec.parent, policy=spec.policy or None)
+        await self._client.admin.service_accounts.create(
+            spec.id, spec.secret, parent=spec.parent, policy=spec.policy or None
+        )
         if spec.enabled is False:
-            await self._client.service_account_update(spec.id, enabled=False)
+            await self._client.admin.service_accounts.set(spec.id, enabled=False)
 
     async def _find_plain_token(self, name: str) -> TokenEntry | None:
-        found = next((one for one in await self._client.token_list() if one.name == name), None)
+        found = next((one for one in await self._client.admin.tokens.list() if one.name == name), None)
         if found is not None and (found.policies is not None or found.parent is not None):
             raise errors.Conflict("a user or a service account has this name: delete it, or choose another name")
         return found
 
     async def _has_other_secret(self, name: str, secret: str) -> bool:
-        return await self._client.token_s3_secret(name, disabled=True) != secret
+        return await self._client.admin.tokens.s3_secret(name, disabled=True) != secret
 
     async def _change_if_different(self, differences: Mapping[str, bool], write: _Write) -> None:
         if names := [name for name, differs in differences.items() if differs]:

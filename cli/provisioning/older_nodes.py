@@ -13,7 +13,7 @@ from raftfs.models.buckets import BucketSettings
 async def set_bucket_setting(client: AsyncClient, path: str, name: str, value: Any) -> None:
     """Change one setting of a bucket, by a metadata write if the nodes know no other way."""
     try:
-        await client.set_bucket(path, **{name: value})
+        await client.buckets.set(path, **{name: value})
     except UpgradeUnfinished:
         if name not in ("versioning", "cors"):
             raise

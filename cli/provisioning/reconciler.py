@@ -87,14 +87,16 @@ class Reconciler:
 
     async def _apply_settings(self, file: ApplyFile) -> None:
         if wanted := file.settings.model_dump(exclude_unset=True):
-            present = (await self._client.cluster_settings()).model_dump()
+            present = (await self._client.admin.cluster.settings()).model_dump()
             if changes := {name: value for name, value in wanted.items() if present.get(name) != value}:
                 shown = ", ".join(f"{name} = {value}" for name, value in changes.items())
-                await self._change(f"set {shown}", partial(self._client.cluster_configure, changes))
+                await self._change(f"set {shown}", partial(self._client.admin.cluster.set_settings, changes))
 
     async def _apply_default_cors(self, file: ApplyFile) -> None:
-        if file.default_cors is not None and await self._client.cluster_cors() != file.default_cors.origins:
-            await self._change("set default CORS", partial(self._client.set_cluster_cors, file.default_cors.origins))
+        if file.default_cors is not None and await self._client.admin.cluster.cors() != file.default_cors.origins:
+            await self._change(
+                "set default CORS", partial(self._client.admin.cluster.set_cors, file.default_cors.origins)
+            )
 
     async def _find(self, spec: DirectorySpec) -> Entry | None:
         """Return the directory's entry. In a dry run, it may be missing in every step."""
@@ -119,7 +121,7 @@ class Reconciler:
             present = buckets.decode_versioning(entry.metadata if entry else {})
             if wanted == (present.status == "Enabled"):
                 return
-        if not wanted and await self._client.object_lock_config(spec.path) is not None:
+        if not wanted and await self._client.admin.retention.show(spec.path) is not None:
             raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
         status = "Enabled" if wanted else "Suspended"
         write = partial(set_bucket_setting, self._client, spec.path, "versioning", status)
@@ -128,13 +130,13 @@ class Reconciler:
     async def _apply_object_lock(self, spec: DirectorySpec) -> None:
         if spec.object_lock is None:
             return
-        present = await self._client.object_lock_config(spec.path)
+        present = await self._client.admin.retention.show(spec.path)
         if not spec.object_lock:
             if present is not None:
                 raise errors.Conflict(f"object lock is enabled for {present.path}, and cannot be disabled")
             return
         wanted = spec.default_retention.model_dump() if spec.default_retention else {}
-        write = partial(self._client.set_object_lock_config, spec.path, **wanted)
+        write = partial(self._client.admin.retention.enable, spec.path, **wanted)
         if present is None:
             await self._change("enable object lock", write)
         elif wanted and present.model_dump(include=set(wanted)) != wanted:
@@ -143,11 +145,11 @@ class Reconciler:
     async def _apply_history_policy(self, spec: DirectorySpec) -> None:
         if not spec.history_limits:
             return
-        status = await self._client.history_policy(spec.path) if await self._find(spec) else None
+        status = await self._client.admin.history_policies.show(spec.path) if await self._find(spec) else None
         present = status.policy if status else None
         wanted = with_limits(present, spec.history_limits)
         if status is None or status.set_on != spec.path or wanted != present:
-            write = partial(self._client.set_history_policy, spec.path, wanted)
+            write = partial(self._client.admin.history_policies.set, spec.path, wanted)
             await self._change(f"set history policy: {describe_policy(wanted)}", write)
 
     async def _apply_bucket_settings(self, spec: DirectorySpec) -> None:
@@ -168,26 +170,28 @@ class Reconciler:
         given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)
         if not given:
             return
-        quota = await self._client.quota(spec.path) if await self._find(spec) else None
+        quota = await self._client.admin.quotas.show(spec.path) if await self._find(spec) else None
         present = (quota.files_max, quota.bytes_max) if quota else (None, None)
         files, size = given.get("quota_files", present[0]), given.get("quota_bytes", present[1])
         if (files, size) != present:
-            await self._change("set quota", partial(self._client.set_quota, spec.path, files_max=files, bytes_max=size))
+            await self._change(
+                "set quota", partial(self._client.admin.quotas.set, spec.path, files_max=files, bytes_max=size)
+            )
 
     async def _apply_rules(self, spec: DirectorySpec) -> None:
         if not spec.rules:
             return
-        found = await self._client.lifecycle(spec.path) if await self._find(spec) else None
+        found = await self._client.admin.lifecycle.show(spec.path) if await self._find(spec) else None
         present = {rule.id: rule for rule in found.rules} if found else {}
         if changed := {rule.id: rule.to_rule() for rule in spec.rules if present.get(rule.id) != rule.to_rule()}:
             rules, version = [*(present | changed).values()], found.version if found else 0
-            write = partial(self._client.set_lifecycle, spec.path, rules, if_version=version)
+            write = partial(self._client.admin.lifecycle.set, spec.path, rules, if_version=version)
             await self._change(f"set lifecycle rule {', '.join(changed)}", write)
 
     async def _apply_public(self, spec: DirectorySpec) -> None:
         if spec.public is None:
             return
-        public = [one for one in await self._client.shares() if one.type == "public"]
+        public = [one for one in await self._client.shares.list() if one.type == "public"]
         shares = [one for one in public if one.path == spec.path]
         if spec.public == "no":
             await self._reject_public_parent(spec.path, public)
@@ -202,9 +206,9 @@ class Reconciler:
         async def write() -> None:
             if share is not None and spec.public not in ("read", present):  # a share cannot be widened in place
                 with suppress(errors.NotFound):
-                    await self._client.unshare(share.name)
+                    await self._client.shares.delete(share.name)
             if spec.public != "no":
-                await self._client.share(spec.path, public=True, listing=spec.public == "list")
+                await self._client.shares.create(spec.path, public=True, listing=spec.public == "list")
 
         actions = {"no": "end public access", "read": "make public", "list": "make public, with listing"}
         await self._change(actions[spec.public], write)
@@ -218,10 +222,10 @@ class Reconciler:
         name, _, key = path[1:].partition("/")
         readable = []
         with suppress(errors.NotFound, errors.UpgradeUnfinished):
-            if not (await self._client.bucket(name)).is_public:  # its public access block suspends them
+            if not (await self._client.buckets.show(name)).is_public:  # its public access block suspends them
                 return
         if any(one.policy for one in above):
-            readable = supported_access(await self._client.bucket_policy(name), name).readable
+            readable = supported_access(await self._client.buckets.show_policy(name), name).readable
         for share in above:
             if not share.policy or matches(readable, f"{key}/"):
                 raise errors.Conflict(
@@ -230,7 +234,7 @@ class Reconciler:
                 )
 
     async def _apply_binding(self, spec: BindingSpec) -> None:
-        found = next((one for one in await self._client.binding_list() if one.name == spec.name), None)
+        found = next((one for one in await self._client.admin.bindings.list() if one.name == spec.name), None)
         if found is not None:
             grants = {f"{grant.role}:{grant.prefix}" for grant in found.grants}
             if (found.provider, found.conditions) == (spec.provider, spec.all_conditions) and grants == set(
@@ -241,12 +245,12 @@ class Reconciler:
         await self._change(action, partial(self._set_binding, spec))
 
     async def _set_binding(self, spec: BindingSpec) -> None:
-        await self._client.binding_set(
+        await self._client.admin.bindings.create(
             spec.name, spec.provider, grants=spec.grants, conditions=spec.all_conditions, trust_claims=spec.trust_claims
         )
 
     async def _check_binding(self, spec: BindingSpec) -> None:
         """Reject what the cluster would reject, before anything has changed. That depends on its other bindings."""
         if not spec.trust_claims and any(is_editable(one.claim) for one in spec.all_conditions):
-            present = [one for one in await self._client.binding_list() if one.provider == spec.provider]
+            present = [one for one in await self._client.admin.bindings.list() if one.provider == spec.provider]
             reject_editable_claims(spec.all_conditions, {each.claim for one in present for each in one.conditions})

@@ -196,11 +196,11 @@ class StandaloneServer:
 
     async def _register_addresses(self, client: AsyncClient) -> None:
         """Update the addresses of an only member, at which new members will have to reach it."""
-        me, members = self._node.config.me, (await client.cluster_status()).members
+        me, members = self._node.config.me, (await client.admin.cluster.status()).members
         if len(members) > 1 and self._is_alone:
             raise ConfigError(f"this node is one of {len(members)} members: start it with --config")
         if len(members) == 1 and (members[0].peer, members[0].url) != (me.peer, me.url.rstrip("/")):
-            await client.cluster_move(me.id, me.peer, me.url)
+            await client.admin.cluster.move(me.id, me.peer, me.url)
 
     async def _revoke_previous_key(self, client: AsyncClient) -> None:
         """Someone who changes the key ID in the environment expects the old key to stop working, even if the rest of
@@ -210,8 +210,8 @@ class StandaloneServer:
         if previous == current:
             return
         is_wanted = any(key.id == previous for key in self._wanted.keys)
-        if not is_wanted and any(token.s3 and token.name == previous for token in await client.token_list()):
-            await client.token_revoke(previous)
+        if not is_wanted and any(token.s3 and token.name == previous for token in await client.admin.tokens.list()):
+            await client.admin.tokens.revoke(previous)
             _log_change(Change(f"key {previous}", "revoke"))
         fsync.write_durably(file, current.encode())
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import raftfs.backup
 from bench import sets
-from docs.references import alerts, commands, http, limits, performance, python, settings
+from docs.references import alerts, clients, commands, earlier_names, http, limits, performance, python, settings
 from raftfs.config import FrontendConfig, NodeConfig
 
 DOCS = Path(__file__).parents[1]
@@ -28,12 +28,13 @@ PARTS: dict[str, Callable[[], str]] = {
     "errors of servers": http.render_errors,
     "operations": http.render_operations,
     "objects": http.render_models,
-    "clients": partial(python.render_names, "connect", "Client", "AsyncClient"),
+    "clients": clients.render_clients,
     "parts of files": partial(python.render_names, "Slice", "Held"),
     "results of clients": partial(
-        python.render_names, "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter", "BothSummary",
-        "Change", "Credential", "HeldLease", "Options", "Progress", "ReadWriteFile", "RestoreSummary", "SyncSummary",
-        "TemporaryKey", "Transaction", "TreeSummary", "WatchEvent", "WritableFile", "WritableTextFile", level="###",
+        python.render_names, "AsyncLease", "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter",
+        "BothSummary", "Change", "Credential", "HeldLease", "Options", "Progress", "ReadWriteFile", "RestoreSummary",
+        "SyncSummary", "TemporaryKey", "Transaction", "TreeSummary", "UnfinishedUpload", "WatchEvent", "WritableFile",
+        "WritableTextFile", level="###",
     ),
     "objects of the library": python.render_api_objects,
     "other types": python.render_type_aliases,
@@ -50,13 +51,13 @@ _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9_ ]+) -->\n).*?(<!-- e
 
 
 def generated_pages() -> Iterator[tuple[Path, str, str]]:
-    """Yield (path, current text, regenerated text) for each page that has generated parts, and each chart."""
+    """Yield (path, current text, regenerated text) for each page with generated parts, and each generated file."""
     for path in [DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md"))]:
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
             yield path, text, regenerate(text)
-    for path, svg in performance.charts():
-        yield path, path.read_text(encoding="utf-8") if path.exists() else "", svg
+    for path, new in (*performance.charts(), (earlier_names.STUB, earlier_names.render_stub())):
+        yield path, path.read_text(encoding="utf-8") if path.exists() else "", new
 
 
 def regenerate(text: str) -> str:

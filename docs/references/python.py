@@ -8,11 +8,13 @@ import re
 import textwrap
 from collections.abc import Callable, Iterator
 from enum import Enum
+from functools import cache
 from itertools import pairwise
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin
 
 import raftfs
+import raftfs.client
 from docs.references.http import describe_error
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
@@ -56,13 +58,20 @@ def render_names(*names: str, level: str = "##") -> str:
 
 def render_api_objects() -> str:
     """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
-    known = document()["components"]["schemas"]
+    known = _api_objects()
     rows = [
         (link(name, "http.md"), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
         for name in sorted(raftfs.__all__)
         if name in known
     ]
     return table(("type", "description"), rows)
+
+
+@cache
+def _api_objects() -> dict[str, Any]:
+    """Return the schemas of the HTTP API, except those that only share their name with a class of the client."""
+    schemas = document()["components"]["schemas"]
+    return {name: schema for name, schema in schemas.items() if name not in raftfs.client.__all__}
 
 
 def render_type_aliases() -> str:
@@ -77,44 +86,27 @@ def _render_name(shown: Any, name: str, level: str) -> str:
     if get_origin(shown) is Literal:
         return join(heading, f"`{_format_type(shown)}`")
     if not isinstance(shown, type):
-        return join(heading, _render_callable(shown, name))
-    if shown is raftfs.AsyncClient:
-        return join(heading, _render_async_client())
+        return join(heading, render_callable(shown, name))
     if shown is raftfs.NodeConfig:
         return join(
             heading,
-            _render_constructor(shown),
+            render_constructor(shown),
             "The keyword arguments are the settings of [the node configuration](configuration.md#node).",
         )
     calls = (
-        join(f"{level}# `{name}.{method}`", _render_callable(call, method))
+        join(f"{level}# `{name}.{method}`", render_callable(call, method))
         for method, call in _documented_methods(shown)
     )
-    return join(heading, _render_constructor(shown) if level == "##" else "", _render_class_intro(shown), *calls)
+    return join(heading, render_constructor(shown) if level == "##" else "", render_class_intro(shown), *calls)
 
 
-def _render_async_client() -> str:
-    """Return the methods in which ``AsyncClient`` differs from ``Client``."""
-    known = {name: _render_callable(call, name) for name, call in _documented_methods(raftfs.Client)}
-    calls = {name: _render_callable(call, name) for name, call in _documented_methods(raftfs.AsyncClient)}
-    return join(
-        "It has the same arguments and methods as [`Client`](#client), except for the methods listed below.",
-        "Use `await` for methods that return a value, and `async for` for methods that return an iterator.",
-        *(
-            join(f"### `AsyncClient.{name}`", words)
-            for name, words in calls.items()
-            if words.replace("async def", "def").replace("AsyncIterator", "Iterator") != known.get(name)
-        ),
-    )
-
-
-def _render_class_intro(shown: type) -> str:
+def render_class_intro(shown: type) -> str:
     """Return a class's docstring and its table of attributes."""
     rows = [(f"`{name}`", f"`{kind}`" if kind else "", escape(words)) for name, kind, words in attributes(shown)]
     return join(render_docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
 
 
-def _render_constructor(shown: type) -> str:
+def render_constructor(shown: type) -> str:
     signature = CONSTRUCTORS.get(shown.__name__) or _format_signature(shown, shown.__name__).partition(" -> ")[0]
     return f"```text\n{signature}\n```"
 
@@ -157,13 +149,14 @@ def _is_field(node: ast.AnnAssign | ast.Assign) -> bool:
     return isinstance(node, ast.AnnAssign) and not ast.unparse(node.target).startswith("_")
 
 
-def _render_callable(call: Callable[..., Any], name: str) -> str:
+def render_callable(call: Callable[..., Any], name: str) -> str:
     """Return a callable's signature and docstring, with links to the models that the signature mentions."""
     signature = _format_signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
-    models = [
-        link(each, "http.md") for each in document()["components"]["schemas"] if re.search(rf"\b{each}\b", signature)
-    ]
+    mentioned = set(re.findall(r"\w+", signature))
+    models = [link(each, "http.md") for each in _api_objects() if each in mentioned]
+    if "Progress" in mentioned:
+        models.append(link("Progress"))
     return join(
         f"```python\n{start} {signature}: ...\n```",
         render_docstring(inspect.getdoc(call) or ""),

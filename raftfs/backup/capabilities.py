@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
+from raftfs.client.api.auth import Auth
+from raftfs.client.api.cluster import Cluster
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.errors import Forbidden, UpgradeUnfinished
@@ -37,7 +39,7 @@ class Capabilities(NamedTuple):
 
 
 async def is_admin(client: AsyncClient) -> bool:
-    grants = (await client.whoami()).grants
+    grants = (await Auth(client).whoami()).grants
     return any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
 
 
@@ -52,7 +54,7 @@ async def _wait_for_format(client: AsyncClient) -> int:
     """Return the cluster's data format. A restore often follows the first start, when it is not chosen yet."""
     deadline_s = time.monotonic() + 2 * limits.FORMING_S_MAX
     while True:
-        found = (await client.cluster_status()).format
+        found = (await Cluster(client).status()).format
         if found != UNDECIDED or time.monotonic() > deadline_s:
             return found or 0
         await asyncio.sleep(limits.FORMING_POLL_S)

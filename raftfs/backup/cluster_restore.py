@@ -30,8 +30,10 @@ from raftfs.backup.tree_comparison import (
 from raftfs.backup.tree_replay import TreeReplay
 from raftfs.backup.version_restore import add_history, lock_in_force, report_lost_etags, warn_of_compliance_mode
 from raftfs.client import AsyncClient
+from raftfs.client.api.object_lock import Retention
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.synchronization.methods import Snapshots
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import Conflict, NotFound, RaftfsError, SnapshotNotFound
 from raftfs.models import SnapshotEntry
@@ -86,7 +88,7 @@ class ClusterRestore:
     async def inspect_cluster(self) -> bool:
         """Return False if the cluster has been in use, although nothing in it differs from the backup. Raises Conflict
         if something does."""
-        names = {one.name for one in await self._client.snapshot_list()}
+        names = {one.name for one in await Snapshots(self._client).list()}
         self._is_unfinished = UNFINISHED_RESTORE in names
         await asyncio.to_thread(self._index_current_entries)
         top_level = set()
@@ -94,7 +96,7 @@ class ClusterRestore:
         has_other_times = False
         conflicts = Mismatches()
         cluster = await current_tree(self._client)
-        locked = {one.path for one in await self._client.object_lock_configs()}
+        locked = {one.path for one in await Retention(self._client).show_all()}
         async with aclosing(self._iter_pairs(cluster)) as pairs:
             async for pair in pairs:
                 item, entry = pair.in_backup, pair.in_cluster
@@ -170,16 +172,16 @@ class ClusterRestore:
     async def _mark_as_unfinished(self) -> None:
         if not self._is_empty:
             return
-        names = {one.name for one in await self._client.snapshot_list()}
+        names = {one.name for one in await Snapshots(self._client).list()}
         for name in (UNFINISHED_RESTORE, UNFINISHED_SNAPSHOTS):
             if name not in names:
-                await self._client.snapshot_create(name)
+                await Snapshots(self._client).create(name)
         self._was_untouched = not self._is_unfinished
         self._is_unfinished = True
 
     async def _delete_snapshot(self, name: str) -> None:
         with suppress(SnapshotNotFound):
-            await self._client.snapshot_delete(name)
+            await Snapshots(self._client).delete(name)
 
     def _wanted_configuration(self) -> Configuration:
         """The configuration was read a moment after the tree. Writing a bucket or a lock that was created in between
@@ -205,7 +207,7 @@ class ClusterRestore:
 
     async def _restore_snapshot_trees(self) -> None:
         if self._may_replay_snapshots:
-            present = await self._client.snapshot_list()
+            present = await Snapshots(self._client).list()
             wanted = self._contents.snapshot_records() if self._options.history else []
             missing = [one for one in wanted if _find_copy(one, present) is None and not _has_expired(one)]
             await self._replay.restore_snapshots(missing, is_empty=self._was_untouched)
@@ -302,7 +304,7 @@ class ClusterRestore:
 
     async def _finish_snapshots(self) -> None:
         """Lock the snapshots that were locked, and report those that are missing."""
-        present = await self._client.snapshot_list()
+        present = await Snapshots(self._client).list()
         reported = any(one.what == "snapshot" for one in self._omissions) or bool(self._failed.errors)
         for snapshot in self._contents.snapshot_records():
             if (copy := _find_copy(snapshot, present)) is not None:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from raftfs import limits
 from raftfs.backup.contents import BackupContents
 from raftfs.client import AsyncClient
+from raftfs.client.api.lifecycle import LifecycleRules
 from raftfs.models.configuration import Configuration, Section
 from raftfs.portable.configuration import ACCESS_SECTIONS, NOUNS, Change, records_by_key
 from raftfs.portable.configuration_writer import write_configuration
@@ -36,7 +37,7 @@ def describe_revived_access(changes: Sequence[Change]) -> list[str]:
 
 
 async def describe_paused_rules(client: AsyncClient) -> list[str]:
-    paused = [one.path for one in await client.lifecycle_list() if one.paused]
+    paused = [one.path for one in await LifecycleRules(client).list() if one.paused]
     if not paused:
         return []
     return [

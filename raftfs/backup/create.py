@@ -19,6 +19,7 @@ from raftfs.backup.result import Created
 from raftfs.backup.store import BackupDirectory, local_backup_path, translate_disk_full_error
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
+from raftfs.client.api.cluster import Cluster
 from raftfs.client.progress import ProgressCallback
 from raftfs.disk.private_files import open_private
 
@@ -54,7 +55,7 @@ async def create(
     directory = local_backup_path(directory)
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
-    cluster_id = (await client.cluster_status()).cluster_id
+    cluster_id = (await Cluster(client).status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
     with closing(target), closing(await asyncio.to_thread(BundledChunkCatalog, target)) as catalog:
         earlier = await asyncio.to_thread(newest_backup_per_history, target)
@@ -91,7 +92,7 @@ async def create_tar(
 
 
 async def _write_tar(client: AsyncClient, stream: IO[bytes], where: str, options: BackupOptions) -> Created:
-    cluster_id = (await client.cluster_status()).cluster_id
+    cluster_id = (await Cluster(client).status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundledChunkCatalog()) as catalog:
         done = await BackupRun(client, target, catalog, target.manifest, options).run(cluster_id, [])

@@ -17,6 +17,9 @@ from raftfs.backup.tree_comparison import BackupClusterPair, Root, current_tree,
 from raftfs.backup.version_restore import lock_in_force
 from raftfs.buckets import MalformedSetting, Versioning
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.api.buckets import HistoryPolicies
+from raftfs.client.api.lifecycle import LifecycleRules
+from raftfs.client.api.object_lock import Retention
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import Forbidden, InvalidRequest, NotFound, ObjectLocked, TooLarge, UpgradeUnfinished
@@ -150,8 +153,8 @@ class SettingsRestorer:
         policy = HistoryPolicy(age_s=record.age_s, versions=record.versions)
         try:
             if path in self._new_directories:
-                await self._client.set_history_policy(path, policy)
-            elif (await self._client.history_policy(path)).policy != policy:
+                await HistoryPolicies(self._client).set(path, policy)
+            elif (await HistoryPolicies(self._client).show(path)).policy != policy:
                 self._omissions.add("history policy", _KEPT, path)
         except (Forbidden, InvalidRequest, NotFound, UpgradeUnfinished) as error:
             self._omissions.add("history policy", error.detail, path)
@@ -163,12 +166,12 @@ class SettingsRestorer:
             return
         disabled = [rule.model_copy(update={"enabled": False}) for rule in record.rules]
         try:
-            present = (await self._client.lifecycle(path)).rules
+            present = (await LifecycleRules(self._client).show(path)).rules
             if present not in ([], disabled):
                 if present != record.rules:
                     self._omissions.add("lifecycle configuration", _KEPT, path)
                 return
-            await self._client.set_lifecycle(path, disabled)
+            await LifecycleRules(self._client).set(path, disabled)
         except (Forbidden, InvalidRequest, NotFound, TooLarge, UpgradeUnfinished) as error:
             self._omissions.add("lifecycle configuration", error.detail, path)
             return
@@ -181,12 +184,12 @@ class SettingsRestorer:
     async def _enable_object_lock(self, path: str, default: LockRecord) -> None:
         if not await self._client.exists(path):  # it is not in the snapshot that was restored
             return
-        present = await self._client.object_lock_config(path)
+        present = await Retention(self._client).show(path)
         if not self._object_lock:
             if present is None:
                 self._omissions.add("object lock configuration", self._without_lock, path)
         elif present is None or (present.path == path and present.mode is None and default.mode is not None):
-            await self._client.set_object_lock_config(path, default.mode, days=default.days, years=default.years)
+            await Retention(self._client).enable(path, default.mode, days=default.days, years=default.years)
 
     async def _lock_file(self, file: tuple[str, VersionLine]) -> None:
         """Lock a file if it matches the backup, which one that was skipped does not."""
@@ -207,7 +210,7 @@ class SettingsRestorer:
 
     async def _note_active_rules(self) -> None:
         with suppress(Forbidden, UpgradeUnfinished):
-            for lifecycle in await self._client.lifecycle_list():
+            for lifecycle in await LifecycleRules(self._client).list():
                 path = lifecycle.path
                 targets = (root.target for root in self._roots)
                 overlaps = any(paths.is_inside(path, one) or paths.is_inside(one, path) for one in targets)

@@ -30,6 +30,7 @@ from raftfs.backup.tree_comparison import (
     pair_with_cluster,
 )
 from raftfs.client import AsyncClient
+from raftfs.client.api.object_lock import Retention
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
@@ -108,7 +109,7 @@ class FileRestore:
         """Restore and verify the files, and return the revision at which they were verified. ``preview`` is called for
         each entry, and then ``prepare`` before the first write."""
         with suppress(UpgradeUnfinished):  # an old frontend
-            self._locked_directories = {one.path: one.mode for one in await self._client.object_lock_configs()}
+            self._locked_directories = {one.path: one.mode for one in await Retention(self._client).show_all()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from raftfs.backup.manifest import HeaderLine, ManifestReader
 from raftfs.backup.store import BackupDirectory
 from raftfs.client import AsyncClient
+from raftfs.client.api.history import History
 from raftfs.errors import CorruptData, Diverged
 from raftfs.models import Bookmark
 
@@ -37,6 +38,6 @@ async def find_base_backup(client: AsyncClient, candidates: list[EarlierBackup])
     for earlier in candidates:
         revision, timeline = earlier.header.bookmark or (earlier.header.revision, None)
         with suppress(Diverged):
-            await client.bookmark(Bookmark(revision=revision, timeline=timeline))
+            await History(client).bookmark(Bookmark(revision=revision, timeline=timeline))
             return earlier
     return None

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.client import AsyncClient
+from raftfs.client.api.object_lock import Retention
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import ObjectLock
 from raftfs.models.object_lock import LockedVersion
@@ -22,7 +23,7 @@ async def iter_locked_versions(client: AsyncClient, path: str) -> AsyncGenerator
     """Yield the locked versions at or below a path, sorted by path and then oldest first."""
     cursor = None
     while True:
-        page = await client.locked_versions(path, cursor=cursor)
+        page = await Retention(client).list(path, cursor=cursor)
         for version in page.versions:
             yield version
         if (cursor := page.next) is None:
@@ -48,14 +49,14 @@ def missing_protection(present: ObjectLock | None, wanted: ObjectLock) -> Object
 async def add_protection(
     client: AsyncClient, path: str, revision: FileRevision, present: ObjectLock | None, wanted: ObjectLock
 ) -> None:
-    """Set the ``missing_protection`` of a version. Raises the errors of ``set_retention``."""
+    """Set the ``missing_protection`` of a version. Raises the errors of ``Retention.set``."""
     if (missing := missing_protection(present, wanted)) is None:
         return
     if missing.legal_hold:
-        await client.set_legal_hold(path, True, revision=revision)
+        await Retention(client).hold(path, True, revision=revision)
     if missing.mode is not None:
         changes_mode = present is not None and present.mode not in (None, missing.mode)
-        await client.set_retention(
+        await Retention(client).set(
             path, missing.mode, missing.retain_until_ms, revision=revision, bypass_governance=changes_mode
         )
 

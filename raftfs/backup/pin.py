@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.synchronization.methods import Snapshots
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.revisions import StoreRevision
@@ -22,10 +23,10 @@ async def pinned_revision(client: AsyncClient, revision: StoreRevision | None = 
     """Yield a revision (by default the current one) that is protected from pruning during the ``with`` block.
 
     The protection is a snapshot that is renewed every third of ``HOLD_S``, and expires after ``HOLD_S`` if this process
-    is killed. Raises the errors of ``snapshot_create``.
+    is killed. Raises the errors of ``snapshots.create``.
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
-    revision = (await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)).revision
+    revision = (await Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)).revision
     renewing = asyncio.create_task(_keep_renewing(client, name, revision))
     try:
         yield revision
@@ -33,7 +34,7 @@ async def pinned_revision(client: AsyncClient, revision: StoreRevision | None = 
         renewing.cancel()
         await asyncio.gather(renewing, return_exceptions=True)
         try:
-            await client.snapshot_delete(name)
+            await Snapshots(client).delete(name)
         except RaftfsError as error:
             log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
 
@@ -42,7 +43,7 @@ async def _keep_renewing(client: AsyncClient, name: str, revision: StoreRevision
     while True:
         await asyncio.sleep(limits.HOLD_S / 3)
         try:
-            await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)
+            await Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)
         except RaftfsError as error:
             # Two more attempts follow. If those also fail, reading the pruned revision raises its own error.
             log.warning("cannot protect revision %d from pruning yet: %s", revision, error.detail)

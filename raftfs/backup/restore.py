@@ -51,8 +51,8 @@ async def restore(
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
     """Restore a whole backup into an empty cluster, then verify every file against the backup. Lifecycle rules are
-    paused until ``resume_lifecycle`` is called. Without ``admin:/`` or data format 6, only the current files and the
-    settings of their directories are restored, the rules are disabled instead, and ``identity`` is rejected.
+    paused until ``fs.admin.lifecycle.resume`` is called. Without ``admin:/`` or data format 6, only the current files
+    and the settings of their directories are restored, the rules are disabled instead, and ``identity`` is rejected.
 
     - ``name``: the backup to restore. The default is the newest.
     - ``identity``: a file with the private key that decrypts the tokens, S3 keys and share links.

@@ -24,6 +24,7 @@ from raftfs.backup.tar import TarWriter
 from raftfs.backup.version_backup import DELETED, UNREADABLE
 from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.methods import Snapshots
 from raftfs.client.synchronization.tree_comparison import pair_by_path
 from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
 from raftfs.models.configuration import SnapshotRecord
@@ -78,7 +79,7 @@ class SnapshotBackup:
         return sections
 
     async def _exists(self, revision: int) -> bool:
-        return any(one.revision == revision for one in await self._client.snapshot_list())
+        return any(one.revision == revision for one in await Snapshots(self._client).list())
 
     async def _write_section(self, revision: StoreRevision, successor: StoreRevision) -> SnapshotSection:
         old = SnapshotSection(revision)

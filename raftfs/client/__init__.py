@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from raftfs.client.api.compose import Held as Held
     from raftfs.client.api.compose import Slice as Slice
+    from raftfs.client.api.leases import AsyncLease as AsyncLease
     from raftfs.client.api.leases import HeldLease as HeldLease
     from raftfs.client.api.open_files import AsyncTextWriter as AsyncTextWriter
     from raftfs.client.api.open_files import AsyncWriter as AsyncWriter
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 
 _MODULES = {
     "AsyncClient": "async_client",
+    "AsyncLease": "api.leases",
     "AsyncReader": "api.readers",
     "AsyncTextReader": "api.readers",
     "AsyncTextWriter": "api.open_files",

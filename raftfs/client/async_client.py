@@ -1,9 +1,9 @@
-"""``AsyncClient``, the asyncio client. It adds file transfers, tree transfers and synchronization to ``api``."""
+"""``AsyncClient``, the asyncio client. It adds file and tree transfers and the namespaces to ``api``."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from os import PathLike
 from pathlib import Path
 from typing import IO
@@ -14,7 +14,7 @@ from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.omissions import Omissions, OnUnreadable
-from raftfs.client.api.transfer import BothSummary, OnError, RestoreSummary, SyncSummary, TreeSummary
+from raftfs.client.api.transfer import OnError, TreeSummary
 from raftfs.client.http import encoding
 from raftfs.client.http.body import open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
@@ -22,17 +22,17 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import names as local_names
 from raftfs.client.local import temporary_files
-from raftfs.client.options import Configured, StrPath
+from raftfs.client.namespaces import Namespaces
+from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
 from raftfs.disk import remote_spellings
-from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
 
-class AsyncClient(FileTransferMixin):
+class AsyncClient(FileTransferMixin, Namespaces):
     """A client for a raftfs cluster. It can connect through any node or frontend.
 
     - ``endpoints``: one or more URLs, or the name of a connection that ``raftfs connection create`` has saved. The
@@ -191,188 +191,6 @@ class AsyncClient(FileTransferMixin):
                 await self.mkdir(top, parents=True, exist_ok=True)
             sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, on_error)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
-
-    async def sync_put(
-        self,
-        local: StrPath,
-        remote: StorePath,
-        *,
-        delete: bool = False,
-        update: bool = False,
-        exclude: Iterable[str] = (),
-        max_delete: float | None = None,
-        dry_run: bool = False,
-        progress: bool | ProgressCallback | None = None,
-        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-        on_error: OnError | None = None,
-    ) -> SyncSummary:
-        """Synchronize the directory ``remote`` with the local directory ``local`` (one-way). Files are compared by
-        content, and only differences are uploaded. After an error, call it again to resume.
-
-        - ``delete``: delete files and directories that exist only in ``remote``. If part of ``local`` could not be
-          read, nothing is deleted, and the summary lists the skipped deletions in ``kept``.
-        - ``update``: skip files that are newer in ``remote``. The modification times of the local files are stored for
-          this comparison.
-        - ``exclude``: rsync-style patterns for paths to ignore on both sides, such as ``["*.tmp", "/cache/"]``. A
-          pattern that starts with ``+`` and a space includes matching paths instead. The first matching pattern wins.
-        - ``max_delete``: abort if ``delete`` would delete more than this percentage of the files in ``remote``. 100
-          also disables the check for a source that looks like an unmounted disk.
-        - ``dry_run``: change nothing, and return a summary of what would be done.
-
-        ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also raises Conflict,
-        before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
-        InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
-        """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync  # few programs need to hash files
-
-        options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), None, max_delete
-        )
-        return await local_sync.sync_to_store(self, Path(local), paths.normalize(remote), options, on_error)
-
-    async def sync_get(
-        self,
-        remote: StorePath,
-        local: StrPath,
-        *,
-        delete: bool = False,
-        update: bool = False,
-        exclude: Iterable[str] = (),
-        max_delete: float | None = None,
-        dry_run: bool = False,
-        revision: StoreRevision | None = None,
-        at: Moment | None = None,
-        progress: bool | ProgressCallback | None = None,
-        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-        on_error: OnUnreadable | None = None,
-    ) -> SyncSummary:
-        """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
-        downloaded.
-
-        ``revision`` or ``at`` selects a past state of ``remote``, as for ``read``. The other arguments are the same as
-        for ``sync_put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
-        represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
-        rather than its target, and replaces a link with a real directory if anything below it differs.
-
-        Files that the store cannot provide are reported as by ``get_tree``, and ``delete`` is then skipped.
-        """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync
-
-        local = remote_spellings.require_local_destination(local)
-        resolved = await self._resolve_revision(revision, at)
-        options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
-        )
-        omissions = Omissions(on_error)
-        summary = await local_sync.sync_from_store(self, paths.normalize(remote), local, options, omissions)
-        omissions.raise_unless_reported()
-        return summary
-
-    async def sync_copy(
-        self,
-        source: StorePath,
-        target: StorePath,
-        *,
-        to: Configured | None = None,
-        delete: bool = False,
-        update: bool = False,
-        exclude: Iterable[str] = (),
-        max_delete: float | None = None,
-        dry_run: bool = False,
-        revision: StoreRevision | None = None,
-        at: Moment | None = None,
-        progress: bool | ProgressCallback | None = None,
-        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-        on_error: OnUnreadable | None = None,
-    ) -> SyncSummary:
-        """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
-
-        ``to`` is a client for the cluster that contains ``target``. None means the same cluster, in which case no file
-        contents are transferred. ``revision`` or ``at`` selects a past state of ``source``, as for ``read``. The other
-        arguments and errors are the same as for ``sync_put``. Also raises Conflict if the two directories are the same
-        or one contains the other. Files that the store cannot provide are treated as by ``sync_get``.
-        """
-        if not isinstance(to, Configured | None):
-            raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization import local_sync, remote_sync
-
-        resolved = await self._resolve_revision(revision, at)
-        options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
-        )
-        omissions = Omissions(on_error)
-        summary = await remote_sync.sync_remote(
-            self, paths.normalize(source), to, paths.normalize(target), options, omissions
-        )
-        omissions.raise_unless_reported()
-        return summary
-
-    async def sync_both(
-        self,
-        local: StrPath,
-        remote: StorePath,
-        *,
-        exclude: Iterable[str] = (),
-        max_delete: float | None = None,
-        resync: bool = False,
-        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
-        dry_run: bool = False,
-        progress: bool | ProgressCallback | None = None,
-        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-        on_error: OnError | None = None,
-    ) -> BothSummary:
-        """Synchronize the local directory ``local`` and the directory ``remote`` in both directions.
-
-        The state after each sync is saved on this machine, so modifications and deletions propagate in both directions.
-        If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
-        modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
-        nor does the first sync after the store was rolled back. Symbolic links are followed for reading, but nothing is
-        written or deleted through them.
-
-        - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
-          with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.
-        - ``resync``: discard the saved state, and merge both sides as in a first sync.
-        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and disables the trash.
-
-        The other arguments are the same as for ``sync_put``. Raises InvalidRequest, before anything is changed, if too
-        many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
-        call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
-        """
-        from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization.two_way import sync_two_way
-
-        local = remote_spellings.require_local_destination(local)
-        internal_patterns = [
-            *temporary_files.internal_exclude_patterns(local),
-            *temporary_files.PARTIAL_FILE_PATTERNS,
-        ]
-        return await sync_two_way(
-            self, local, paths.normalize(remote), ExcludeRules(exclude).with_priority_patterns(internal_patterns),
-            dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
-            resync=resync, trash_days=trash_days,
-        )  # fmt: skip
-
-    async def restore(
-        self, path: StorePath, *, revision: StoreRevision | None = None, at: Moment | None = None, dry_run: bool = False
-    ) -> RestoreSummary:
-        """Roll a directory back to ``revision`` (such as that of a snapshot) or to the time ``at``: restore the files
-        that were changed or deleted since, and remove those that were added. No file contents are transferred.
-
-        The restore is not atomic. After an error, call it again to resume. With ``admin:/``, it first creates a
-        snapshot from which it can be undone. ``dry_run``: change nothing, and return a summary of what would be done.
-
-        Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. That includes a
-        file whose old version was pruned from the history, which is left as it is. Raises NotFound if ``path`` did not
-        exist then, Pruned if the whole revision has expired, QuotaExceeded and UpgradeUnfinished.
-        """
-        from raftfs.client.synchronization.restore import restore
-
-        if (resolved := await self._resolve_revision(revision, at)) is None:
-            raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")
-        return await restore(self, paths.normalize(path), resolved, dry_run=dry_run)
 
     async def get_tree(
         self,

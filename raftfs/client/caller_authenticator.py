@@ -68,11 +68,11 @@ class CallerAuthenticator:
     async def verify(self, authorization: str) -> None:
         """Have the nodes check a caller who makes no other request. Raises Unauthorized, and Unavailable."""
         await self.authenticate(authorization)
-        await self.store.whoami()
+        await self.store.auth.whoami()
 
     async def has_access_control(self) -> bool:
         """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject the current caller."""
-        return (await self.store.whoami()).name is not None
+        return (await self.store.auth.whoami()).name is not None
 
     async def probe_for_cluster_error(self) -> str | None:
         """Return the reason why the cluster is not responding, or None if it responds."""

@@ -14,7 +14,7 @@ from raftfs.diagnosis import Diagnosis, HealthProblem, diagnose_cluster
 from raftfs.models import ClusterStatus
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
-from raftfs.models.monitoring import MemberUsage, UsageReport
+from raftfs.models.monitoring import MemberUsage
 from raftfs.models.replication import FollowStatus
 from raftfs.models.sign_in import Binding
 from raftfs.models.validation import Model
@@ -39,12 +39,6 @@ async def diagnose_with_transfers(
     return replace(found, findings=tuple(findings)), check
 
 
-async def fetch_disk_usage(client: AsyncClient, timeout_s: float | None = None) -> list[MemberUsage]:
-    """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.3.1."""
-    report = await client._fetch_json(Request("GET", "/v1/cluster/usage", timeout_s=timeout_s), UsageReport)
-    return report.members
-
-
 def _connect_to(client: AsyncClient, timeout_s: float, url: str) -> AsyncClient:
     """Return a new client with the same credentials for exactly one server."""
     seconds = min(timeout_s, client.options.deadline_s)
@@ -61,7 +55,7 @@ class _ClientQueries:
         self.endpoints = client.options.endpoints if len(client.options.endpoints) > 1 else ()
 
     async def status(self) -> ClusterStatus:
-        return await self._client.cluster_status()
+        return await self._client.admin.cluster.status()
 
     async def status_at(self, url: str) -> ClusterStatus:
         return await self.get_at(url, "/v1/cluster", ClusterStatus)
@@ -71,10 +65,10 @@ class _ClientQueries:
             return await own._fetch_json(Request("GET", target), model)
 
     async def disk_usage(self) -> Sequence[MemberUsage]:
-        return await fetch_disk_usage(self._client, limits.USAGE_WAIT_S_MAX)
+        return await self._client.admin.cluster.usage(timeout=limits.USAGE_WAIT_S_MAX)
 
     async def bindings(self) -> Sequence[Binding]:
-        return await self._client.binding_list(timeout=limits.DOCTOR_ASK_S_MAX)
+        return await self._client.admin.bindings.list(timeout=limits.DOCTOR_ASK_S_MAX)
 
     async def _follow_status(self) -> FollowStatus:
         request = Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX)
@@ -85,14 +79,14 @@ class _ClientQueries:
         return status.marker.paths if status.marker is not None and status.is_read_only else ()
 
     async def buckets(self) -> Sequence[Bucket]:
-        return await self._client.buckets(timeout=limits.DOCTOR_ASK_S_MAX)
+        return await self._client.buckets.list(timeout=limits.DOCTOR_ASK_S_MAX)
 
     async def history_policies(self) -> Sequence[HistoryPolicyStatus]:
-        return await self._client.history_policies(timeout=limits.DOCTOR_ASK_S_MAX)
+        return await self._client.admin.history_policies.list(timeout=limits.DOCTOR_ASK_S_MAX)
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         status = await self._follow_status()
         return [(one.source, one.target) for one in status.lags if one.lag.is_diverged]
 
     async def lifecycles(self) -> Sequence[Lifecycle]:
-        return await self._client.lifecycle_list(timeout=limits.DOCTOR_ASK_S_MAX)
+        return await self._client.admin.lifecycle.list(timeout=limits.DOCTOR_ASK_S_MAX)

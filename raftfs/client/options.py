@@ -21,6 +21,8 @@ from raftfs.client.environment import (
     KEY_VARIABLE,
     TOKEN_VARIABLE,
 )
+from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_names import EarlierNames
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.tokens import absolute_token_reference, read_jwt, read_token
@@ -79,7 +81,7 @@ class Options:
         return None if self.token is None else read_token(self.token)
 
 
-class Configured:
+class Configured(EarlierNames):
     """Base class of both clients. Builds ``options``, the only pickled state, from arguments and the environment."""
 
     def __init__(
@@ -119,8 +121,9 @@ class Configured:
             urls, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct, jwt, defaults.name or None
         )
 
+    @earlier_name
     @classmethod
-    def from_options(cls, options: Options) -> Self:
+    def _from_options(cls, options: Options) -> Self:
         """Return a client with this configuration."""
         arguments = asdict(options)
         if options.connection is not None:  # neither the environment nor the connections file may add to it

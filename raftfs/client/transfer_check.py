@@ -16,6 +16,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from raftfs import errors, limits, paths, permissions
+from raftfs.client.api.auth import Auth
+from raftfs.client.api.history import History
+from raftfs.client.api.object_lock import Retention
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.private_uploads import PrivateUploads
@@ -97,7 +100,7 @@ class _Checker:
 
     async def run(self) -> None:
         _require_safe_to_write(self._diagnosis)
-        grants = (await self._client.whoami()).grants
+        grants = (await Auth(self._client).whoami()).grants
         directory = _find_writable_directory(grants)
         path = paths.join(directory, f".raftfs-doctor-{secrets.token_hex(8)}")
         async with self._uncommitted_upload(path) as name:
@@ -193,14 +196,14 @@ class _Checker:
         formats = [probe.status.format or 0 for probe in self._diagnosis.probes if probe.status is not None]
         if max(formats) < Since.OBJECT_LOCK or not permissions.allows(grants, "delete,delete-versions", path):
             return False
-        return await self._client.object_lock_config(paths.split(path)[0]) is None
+        return await Retention(self._client).show(paths.split(path)[0]) is None
 
     async def _erase(self, path: str) -> None:
         """Delete the only version permanently, which leaves nothing in the trash."""
         try:
             with suppress(errors.NotFound):
                 entry = await self._client.stat(path)
-                await self._client.forget(path, entry.revision)
+                await History(self._client).delete(path, entry.revision)
         except errors.RaftfsError as error:
             what = f"the temporary file {path} may be left over: {error.detail}"
             self.result.problems.append(HealthProblem("warning", "unchecked", "cluster", what, "delete it"))

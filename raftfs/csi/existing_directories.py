@@ -78,7 +78,7 @@ async def check_access(client: AsyncClient, path: str, *, read_only: bool) -> No
     if client.options.token is None:
         raise Forbidden(f"the PersistentVolume has no token for {path}: {_SECRET_ADVICE}")
     try:
-        caller = await client.whoami()
+        caller = await client.auth.whoami()
     except Unauthorized:
         raise Forbidden(f"the PersistentVolume's token for {path} was revoked: {_SECRET_ADVICE}") from None
     is_listed = (caller.name or "").startswith(TOKEN_PREFIX)
@@ -90,7 +90,7 @@ async def check_access(client: AsyncClient, path: str, *, read_only: bool) -> No
             "ReadOnlyMany, or add the mount option ro to the PersistentVolume"
         )
     try:
-        await client.quota(path)
+        await client.admin.quotas.show(path)
     except NotFound:
         raise NotFound(f"{path} does not exist: create or restore it, or correct the PersistentVolume's path") from None
     except NotADirectory:

@@ -167,7 +167,7 @@ class Provisioner:
         for unused in (secrets | tokens) - in_use:
             await self._delete_token(unused)
             log.info("revoked the token of %s, which has no PersistentVolume", unused)
-        quotas = {quota.path: quota.bytes_max or 0 for quota in await self.store.client.quota_list()}
+        quotas = {quota.path: quota.bytes_max or 0 for quota in await self.store.client.admin.quotas.list()}
         for volume in volumes:
             if not self._is_provisioned(volume) or self.needs_reclaiming(volume):
                 continue

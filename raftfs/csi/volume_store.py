@@ -87,7 +87,7 @@ class VolumeStore:
                     tx.write(record, b"", metadata=_metadata(request, "retained"))
                 return
             try:
-                await self.client.undelete(self.path(source), path)
+                await self.client.trash.restore(self.path(source), path)
             except (NotFound, Pruned) as error:
                 raise NotFound(f"{source} is no longer in the history ({error.detail}): use a backup") from None
         await self._record_undeleted(request.volume_id, _metadata(request, "history"))
@@ -112,14 +112,14 @@ class VolumeStore:
         """Raise the quota to at least this size, and return the bytes in use. Raises NotFound."""
         path = self.path(volume_id)
         try:
-            quota = await self.client.quota(path)
+            quota = await self.client.admin.quotas.show(path)
         except NotFound:
             raise NotFound(
                 f"the volume's directory {path} does not exist: restore it with `raftfs trash restore` or from a "
                 "backup, or delete the claim"
             ) from None
         if quota.bytes_max is None or quota.bytes_max < size_bytes:
-            await self.client.set_quota(path, bytes_max=size_bytes, files_max=quota.files_max)
+            await self.client.admin.quotas.set(path, bytes_max=size_bytes, files_max=quota.files_max)
         return quota.bytes
 
     async def delete(self, volume_id: str) -> None:
@@ -132,7 +132,7 @@ class VolumeStore:
                 "`raftfs rm -r`, or set the reclaim policy to Retain"
             )
         if has_files:
-            await self.client.set_quota(path)  # in the trash, it would still count towards the limit on quotas
+            await self.client.admin.quotas.set(path)  # in the trash, it would still count towards the limit on quotas
         if has_record:
             async with self.client.transaction() as tx:
                 if has_files:
@@ -145,7 +145,7 @@ class VolumeStore:
         if await self.client.exists(path):
             await self._record_undeleted(volume_id, {"namespace": namespace, "claim": claim, "origin": "history"})
             origin = (await self.client.stat(self._record(volume_id))).metadata.get("origin")
-            if origin == "history" or (origin == "new" and not (await self.client.quota(path)).files):
+            if origin == "history" or (origin == "new" and not (await self.client.admin.quotas.show(path)).files):
                 await self.delete(volume_id)
 
     async def delete_stale_records(self, in_use: set[str]) -> None:
@@ -163,22 +163,26 @@ class VolumeStore:
         found = {entry.name: _to_record(entry, None) async for entry in self.client.list(self._records)}
         before = None
         while True:
-            page = await self.client.removed(self._records, before=before)
+            page = await self.client.trash.list(self._records, before=before)
             for version in page.versions:
                 found.setdefault(version.name, _to_record(version, version.ended_ms))
             if (before := page.next) is None:
                 return sorted((one for one in found.values() if is_volume_id(one.volume_id)), key=_age_order)
 
     async def volumes_with_token(self) -> set[str]:
-        names = [token.name for token in await self.client.token_list() if token.name.endswith(self._token_suffix)]
+        names = [
+            token.name for token in await self.client.admin.tokens.list() if token.name.endswith(self._token_suffix)
+        ]
         return set(filter(is_volume_id, (name.removesuffix(self._token_suffix) for name in names)))
 
     async def register_token(self, volume_id: str, token: str) -> None:
-        await self.client.token_create(volume_id + self._token_suffix, [f"writer:{self.path(volume_id)}"], token=token)
+        await self.client.admin.tokens.create(
+            volume_id + self._token_suffix, [f"writer:{self.path(volume_id)}"], token=token
+        )
 
     async def revoke_token(self, volume_id: str) -> None:
         if volume_id in await self.volumes_with_token():  # only admin:/ may revoke a name that does not exist
-            await self.client.token_revoke(volume_id + self._token_suffix, shares=True)
+            await self.client.admin.tokens.revoke(volume_id + self._token_suffix, shares=True)
 
     def _record(self, volume_id: str) -> str:
         return volume_path(self._records, volume_id)

@@ -277,11 +277,11 @@ class ConfigurationReplicator:
         target = self._target
         with suppress(UpgradeUnfinished):  # an old frontend
             if self._defaults is None:
-                self._defaults = [one for one in await target.client.object_lock_configs() if one.mode]
+                self._defaults = [one for one in await target.client.admin.retention.show_all() if one.mode]
             defaults = [one for one in self._defaults if is_replicated(one.path, target.marker.paths)]
             if not defaults:
                 return
-            expected = {one.path: one for one in await self._source.object_lock_configs()}
+            expected = {one.path: one for one in await self._source.admin.retention.show_all()}
             target.locked_at_source = list(expected)
             for own in defaults:
                 if _is_reduced(own, expected.get(own.path, own)):

@@ -131,7 +131,7 @@ class StandbyReplicationSetup:
         await self._warn_of_missing_roots()
 
     async def _snapshot_old_files(self, revision: StoreRevision) -> None:
-        snapshot = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
+        snapshot = await self._target.client.snapshots.create(f"replaced-at-r{revision}", revision=revision)
         log.warning(
             "replacing the target's files; its snapshot %s keeps the old files until you delete it", snapshot.name
         )

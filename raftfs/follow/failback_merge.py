@@ -101,7 +101,7 @@ class FailbackMerge:
     async def _find_remover(self, path: str) -> Author | None:
         """Return who deleted a path on the old source, if its history still says so."""
         with suppress(NotFound, NotADirectory):
-            for version in (await self._reader.source.history(path, limit=1)).versions:
+            for version in (await self._reader.source.history.list(path, limit=1)).versions:
                 return version.ended_by
         return None
 

@@ -35,7 +35,7 @@ async def require_revision_in_history(
     source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
 ) -> None:
     """Raise Diverged unless the source has ``revision`` on ``timeline`` or, if that is None, at ``time_ms``."""
-    now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
+    now = await source.history.bookmark(Bookmark(revision=revision, timeline=timeline))
     if timeline is None and (found_ms := await revision_time_ms(source, revision)) is not None:
         if found_ms > (time_ms or 0):
             raise Diverged.at(revision, now.revision)
@@ -50,7 +50,7 @@ async def has_marker_revision(cluster: AsyncClient, marker: Marker) -> bool:
     if marker.revision is None:
         return False
     try:
-        await cluster.bookmark(marker.bookmark)
+        await cluster.history.bookmark(marker.bookmark)
     except Diverged:
         return False
     if marker.timeline is not None or marker.revision == 0:

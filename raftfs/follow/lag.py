@@ -95,7 +95,7 @@ async def _total_bytes(client: AsyncClient, roots: Sequence[str]) -> int:
     size = 0
     for root in roots:
         with suppress(NotFound, NotADirectory, IsADirectory):
-            size += (await client.quota(root)).bytes
+            size += (await client.admin.quotas.show(root)).bytes
     return size
 
 

@@ -91,8 +91,8 @@ class LegacyLockReplicator:
             return
         self._failures = Omissions()
         with suppress(UpgradeUnfinished):  # an old frontend
-            configs = await target.client.object_lock_configs()
-            if configs and (await self._source.cluster_settings()).retention_days_max is None:  # data format 4
+            configs = await target.client.admin.retention.show_all()
+            if configs and (await self._source.admin.cluster.settings()).retention_days_max is None:  # data format 4
                 configs = []
             tops = []
             for config in configs:
@@ -147,7 +147,7 @@ class LegacyLockReplicator:
             with suppress(NotFound, NotADirectory, Pruned):
                 before = None
                 while True:
-                    page = await client.history(path, before=before)
+                    page = await client.history.list(path, before=before)
                     for one in page.versions:
                         if one.type == "file":
                             history.setdefault((one.modified_ms, one.size), {}).setdefault(one.contents_revision, one)

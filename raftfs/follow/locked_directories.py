@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 
 from raftfs import paths
+from raftfs.client.api.object_lock import Retention
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
@@ -29,7 +30,7 @@ class LockedDirectories:
         if self._paths is None:
             self._paths = []
             with suppress(UpgradeUnfinished):  # an old frontend
-                self._paths = [one.path for one in await self._tree.client.object_lock_configs()]
+                self._paths = [one.path for one in await Retention(self._tree.client).show_all()]
         return self._paths
 
     async def plan_removal(self, entry: TreeEntry) -> AsyncGenerator[str, None]:
@@ -42,7 +43,7 @@ class LockedDirectories:
             yield top
             return
         for path in below:
-            page = await self._tree.client.locked_versions(path, limit=1)
+            page = await Retention(self._tree.client).list(path, limit=1)
             if page.versions or page.next:
                 self.undeletable.update((path, *paths.ancestors(path)))
                 log.warning("the source does not have %s; the target keeps it, empty, for its locked versions", path)

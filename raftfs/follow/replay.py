@@ -78,7 +78,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
         )
     except (ObjectLocked, InvalidRequest):
         # Object lock on the standby can forbid a move or removal, or limit its size. A comparison works around that.
-        if not await target.client.object_lock_configs():
+        if not await target.client.admin.retention.show_all():
             raise
         await fast_forward_standby(reader, target, batch.last_event.revision)
     return None
@@ -154,7 +154,7 @@ async def update_standby_by_full_diff(
         if time_ms is None:  # the event was pruned, so use a lower bound for its commit time
             await step.commit_partial_step()
             time_ms = max(step.newest_ms, marker.time_ms or 0)
-        await reader.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # all reads saw one timeline
+        await reader.source.history.bookmark(Bookmark(revision=goal, timeline=timeline))  # all reads saw one timeline
         await step.finish(target.marker_for_revision(goal, time_ms, timeline))
 
 

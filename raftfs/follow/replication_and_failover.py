@@ -169,7 +169,7 @@ async def _is_caught_up_and_unmodified(
 
 async def _require_admin(cluster: AsyncClient, purpose: str = "change the replication state") -> bool:
     """Raise Forbidden up front, rather than on the first change, if the client is no administrator."""
-    me = await cluster.whoami()
+    me = await cluster.auth.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
         raise Forbidden(
             f"cannot {purpose}: "
@@ -228,10 +228,10 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
             advice.FollowArgs.from_clients(source, target, standby.marker.paths), standby.marker, status
         )
     marker = await promote(target)
-    for snapshot in await target.snapshot_list():
+    for snapshot in await target.snapshots.list():
         if snapshot.name == f"promoted-at-r{snapshot.revision}":
             with suppress(SnapshotNotFound):
-                await target.snapshot_delete(snapshot.name)
+                await target.snapshots.delete(snapshot.name)
     for each in filter(None, (target, source)):
         await report_lag(each, marker.source, standby.status.cluster_id, None)
     return marker

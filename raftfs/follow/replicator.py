@@ -118,12 +118,12 @@ class Replicator:
             return True
         for site in (self._reader.source, self._target.client):
             with suppress(UpgradeUnfinished):  # an old frontend
-                if await site.lifecycle_list() or await site.object_lock_configs():
+                if await site.admin.lifecycle.list() or await site.admin.retention.show_all():
                     return True
         selected = {one.name: one.revision for one in await self._snapshots.list_selected()}
         if copied.snapshots != selected:
             return True
-        present = {one.name for one in await self._target.client.snapshot_list()}
+        present = {one.name for one in await self._target.client.snapshots.list()}
         return not present.issuperset(copied.snapshots)
 
     async def _try_prepare_standby(self) -> bool:
@@ -235,7 +235,7 @@ class Replicator:
             back = reader._replace(source=target.client)
             await FailbackMerge(back, target.status.newest, reader.source, common, name).run(self._roots)
             # The standby has the originals of the snapshots that were replicated before the failover.
-            at_source = {one.name: one.revision for one in await reader.source.snapshot_list()}
+            at_source = {one.name: one.revision for one in await reader.source.snapshots.list()}
             copies = {one: at_source.get(one, 0) for one in source.copied.snapshots}
             copied = source.copied.model_copy(update={"snapshots": copies})
             marker = target.copy_marker_with(is_returning=False, goal=common)
@@ -245,7 +245,7 @@ class Replicator:
             await replay.update_standby_by_full_diff(reader, target, common)
             await self._versions.start()
         with suppress(SnapshotNotFound, Forbidden):
-            await reader.source.snapshot_delete(f"promoted-at-r{source.shown}")
+            await reader.source.snapshots.delete(f"promoted-at-r{source.shown}")
 
     async def _catch_up_by_tree_diff(self) -> None:
         """Update the standby by comparing whole trees: to the revision that an interrupted update was aiming for, or
@@ -315,7 +315,7 @@ class Replicator:
                     await self._versions.check_support()
                     if self._versions.needs_start:
                         return False
-                    settings = await target.client.cluster_settings()
+                    settings = await target.client.admin.cluster.settings()
                     checked_s = time.monotonic()
                     kept = await self._find_kept_directories()
                 # Listed after the events were read, so that snapshots taken between two of them are included.
@@ -376,7 +376,7 @@ class Replicator:
             return None
         policies = []
         with suppress(UpgradeUnfinished):  # an old frontend
-            policies = await self._reader.source.history_policies()
+            policies = await self._reader.source.admin.history_policies.list()
         return [one.path for one in policies]
 
     async def _report_omissions(self) -> None:

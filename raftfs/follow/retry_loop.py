@@ -75,4 +75,4 @@ async def seize_lease_and_run(cluster: AsyncClient, name: str, work: Callable[[]
 
 async def break_lease(cluster: AsyncClient, name: str) -> None:
     with suppress(NotFound, LeaseLost):
-        await cluster.lease_release(name)
+        await cluster.leases.release(name)

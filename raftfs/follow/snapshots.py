@@ -34,7 +34,7 @@ async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision:
     name = f"{occasion}-at-r{revision}"
     assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
     try:
-        await client.snapshot_create(name, revision=revision)
+        await client.snapshots.create(name, revision=revision)
     except (AlreadyExists, InvalidRequest, Pruned) as error:
         log.warning(
             "could not protect revision %d with a snapshot, so it is subject to normal history retention: %s",
@@ -66,7 +66,7 @@ class SnapshotReplicator:
         """Return the source's snapshots to replicate, ordered by revision."""
         selected = []
         self._unselected = []
-        for one in await self._reader.source.snapshot_list():
+        for one in await self._reader.source.snapshots.list():
             if one.scheduled and "scheduled-snapshots" not in self._target.status.copied.extras:
                 self._unselected.append(one.name)
             elif not one.name.startswith(HOLD_PREFIX) and not _ROLE_SNAPSHOT_NAME.fullmatch(one.name):
@@ -85,12 +85,12 @@ class SnapshotReplicator:
         for name, revision in target.status.copied.snapshots.items():
             if revisions.get(name) != revision:
                 with suppress(SnapshotNotFound, ObjectLocked):  # a locked copy stays until it expires
-                    await target.client.snapshot_delete(name)
+                    await target.client.snapshots.delete(name)
                 await self._record_snapshot_state(name, None)
         self._handled = {name: one for name, one in self._handled.items() if name in revisions}
         self._failures = {name: one for name, one in self._failures.items() if name in revisions}
         missing = [one for one in listed if one.revision <= reached and self._handled.get(one.name) != one]
-        present = {one.name: one for one in await target.client.snapshot_list()} if missing else {}
+        present = {one.name: one for one in await target.client.snapshots.list()} if missing else {}
         for one in missing:
             self._failures[one.name] = Omissions()
             await self._replicate_snapshot(one, present.get(one.name))

@@ -32,7 +32,7 @@ async def read_status(client: AsyncClient) -> FollowStatus:
 
 
 async def has_format_6(client: AsyncClient) -> bool:
-    return (await client.cluster_settings()).ignore_public_acls is not None
+    return (await client.admin.cluster.settings()).ignore_public_acls is not None
 
 
 class Standby:

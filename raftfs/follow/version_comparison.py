@@ -127,7 +127,8 @@ class VersionComparison:
             deleted = [one for one in surplus if not self._is_own(one) and not _is_locked(one.record)]
             if not deleted:
                 return
-            await self._reader.source.bookmark(self._target.marker.bookmark)  # it has not lost them in a rollback
+            # It has not lost them in a rollback.
+            await self._reader.source.history.bookmark(self._target.marker.bookmark)
             await withhold(self._target, deleted)
             paths = sorted({one.record.path for one in deleted})
             copies |= await read_histories(self._target.client, paths)

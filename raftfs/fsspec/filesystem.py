@@ -25,6 +25,7 @@ from fsspec.utils import stringify_path, tokenize
 from raftfs import limits, paths
 from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress
 from raftfs.client import environment as variables
+from raftfs.client.api.history import History
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.open_files import parse_mode
 from raftfs.client.api.transfer import for_each
@@ -210,14 +211,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         is_time = isinstance(at, datetime) or parses_as_time(at)
         if isinstance(at, str) and may_be_snapshot_name(at):
             try:
-                for snapshot in await self.client.snapshot_list():
+                for snapshot in await self.client.snapshots.list():
                     if snapshot.name == at:
                         return snapshot.revision
             except Forbidden:  # a client that may not list snapshots cannot use their names
                 if not is_time:
                     raise
         if is_time:
-            return await self.client.revision_at(to_past_datetime(at, now))
+            return await History(self.client).revision_at(to_past_datetime(at, now))
         # Not SnapshotNotFound, which is a FileNotFoundError: fsspec and its users would report an empty directory.
         raise InvalidRequest(f"at={at!r} is neither a time nor the name of a snapshot", outcome="not_applied")
 

@@ -100,7 +100,7 @@ async def import_buckets(
         await _finish_whole_source(run, selected)
     if source.is_minio and not drives:
         run.add_note(_HIDDEN_KEYS_NOTE)
-    if source.is_minio and not await client.cluster_cors():
+    if source.is_minio and not await client.admin.cluster.cors():
         run.add_note(_CORS_NOTE)
     return run.report
 
@@ -148,7 +148,7 @@ def _check_skipped(skipped: Collection[str], buckets: Collection[str]) -> None:
 async def _check_cluster(run: ImportRun) -> None:
     """Fail before anything is created if versions could not be written."""
     if run.mode == "import":
-        grants = (await run.target.whoami()).grants
+        grants = (await run.target.auth.whoami()).grants
         if not any((grant.role, grant.prefix) == ("admin", "/") for grant in grants):
             raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
     await read_histories(run.target, ["/import"])  # raises UpgradeUnfinished

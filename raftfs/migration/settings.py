@@ -216,7 +216,7 @@ class _SettingsReader:
         """The cluster would reject such a rule, and all others of the bucket with it."""
         if rule.noncurrent_s is None and not rule.noncurrent_keep:
             return False
-        history = await self._run.target.cluster_settings()
+        history = await self._run.target.admin.cluster.settings()
         return (rule.noncurrent_s or 0) > history.history_age_s or rule.noncurrent_keep > history.history_versions
 
     async def _read_notifications(self) -> Any:
@@ -317,7 +317,7 @@ class _SettingsReader:
         except (MalformedPolicy, UnsupportedPolicy) as error:
             reason = str(error)
         else:
-            if not access.writable or (await self._run.target.cluster_settings()).allow_anonymous_writes:
+            if not access.writable or (await self._run.target.admin.cluster.settings()).allow_anonymous_writes:
                 return document
             reason = "its writes need `raftfs cluster settings allow_anonymous_writes=1`"
         part = policy.supported_part(document, self.bucket.name)

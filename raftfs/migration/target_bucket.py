@@ -90,7 +90,7 @@ class TargetBucket:
             return f"the name of a bucket in raftfs must have {NEW_NAME_RULE}"
         self._may_replace = True
         if self._run.mode == "import":
-            created = await self._client.create_bucket(self._source.name)
+            created = await self._client.buckets.create(self._source.name)
             self._exists = True
             await self._write_directory(created.created_ms, {})
         return None
@@ -143,8 +143,8 @@ class TargetBucket:
         """Return the settings in the form of ``SourceBucket.settings``."""
         if not self._exists:
             return {}
-        bucket = await self._client.bucket(self._source.name)
-        rules = (await self._client.lifecycle(self._path)).rules
+        bucket = await self._client.buckets.show(self._source.name)
+        rules = (await self._client.admin.lifecycle.show(self._path)).rules
         fields = bucket.model_dump()
         settings = {name: fields[field] for name, field in _BUCKET_FIELDS.items()}
         if bucket.object_lock is not None:

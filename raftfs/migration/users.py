@@ -65,13 +65,13 @@ class _UserImport:
         self._parents: set[str] = set()  # the users that have at most the source's permissions
 
     async def import_all(self) -> None:
-        policies = {policy.name: policy.grants for policy in await self._client.policy_list()}
+        policies = {policy.name: policy.grants for policy in await self._client.admin.policies.list()}
         for name, document in sorted(self._export.policies.items()):
             await self._import_policy(name, json.dumps(document), policies.get(name))
-        users = {user.name: user for user in await self._client.user_list()}
+        users = {user.name: user for user in await self._client.admin.users.list()}
         for name, user in sorted(self._export.users.items()):
             await self._import_user(name, user, users.get(name))
-        accounts = {account.name: account for account in await self._client.service_account_list()}
+        accounts = {account.name: account for account in await self._client.admin.service_accounts.list()}
         for name, account in sorted(self._export.accounts.items()):
             await self._import_account(name, account, accounts.get(name))
         self._add_notes(sorted({*users, *accounts} - {*self._export.users, *self._export.accounts}))
@@ -84,7 +84,7 @@ class _UserImport:
                 self._report("policy", name, f"it is left out: {error}")
             return
         is_same = present is not None and _are_equivalent(present, grants)
-        change = partial(self._client.policy_set, name, document)
+        change = partial(self._client.admin.policies.set, name, document)
         if is_same or await self._write("policy", name, change, exists=present is not None):
             self._policy_grants[name] = grants
 
@@ -93,7 +93,9 @@ class _UserImport:
         has_same_key = present is not None and present.enabled == is_enabled and await self._has_secret(name, user)
         policies = self._select_policies(name, present.policies if present and has_same_key else ())
         is_same = present is not None and has_same_key and sorted(present.policies) == policies
-        change = partial(self._client.user_set, name, secret=user.secret_key, enabled=is_enabled, policies=policies)
+        change = partial(
+            self._client.admin.users.set, name, secret=user.secret_key, enabled=is_enabled, policies=policies
+        )
         if is_same or await self._write("user", name, change, exists=present is not None):
             self._parents.add(name)
 
@@ -132,15 +134,15 @@ class _UserImport:
         if present is not None and _is_same_account(present, account, grants) and await self._has_secret(name, account):
             return
         if reason := await self._why_left_out(account, grants):
-            revoke = partial(self._client.service_account_delete, name)
+            revoke = partial(self._client.admin.service_accounts.delete, name)
             if present is None or await self._write("service account", name, revoke, exists=True):
                 self._report("service account", name, f"it is left out: {reason}")
             return
 
         async def replace() -> None:
             if present is not None:  # its parent and its expiry cannot be changed
-                await self._client.service_account_delete(name)
-            await self._client.service_account_create(
+                await self._client.admin.service_accounts.delete(name)
+            await self._client.admin.service_accounts.create(
                 name,
                 account.secret_key,
                 parent=account.parent,
@@ -196,7 +198,7 @@ class _UserImport:
 
     async def _read_secret(self, name: str) -> str | None:
         try:
-            return await self._client.token_s3_secret(name, disabled=True)
+            return await self._client.admin.tokens.s3_secret(name, disabled=True)
         except errors.NotFound:
             return None
 

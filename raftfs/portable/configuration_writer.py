@@ -14,8 +14,17 @@ from typing import Final
 
 from raftfs import buckets, errors, limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.shares import revoke_token_and_its_shares
+from raftfs.client.api.auth import Auth
+from raftfs.client.api.bindings import Bindings
+from raftfs.client.api.buckets import Buckets, HistoryPolicies
+from raftfs.client.api.cluster import Cluster
+from raftfs.client.api.lifecycle import LifecycleRules
+from raftfs.client.api.object_lock import Retention
+from raftfs.client.api.quotas import Quotas
+from raftfs.client.api.shares import Shares, revoke_token_and_its_shares
+from raftfs.client.api.tokens import Tokens
 from raftfs.client.api.transfer import for_each
+from raftfs.client.api.users import Policies
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
 from raftfs.models.configuration import (
@@ -208,7 +217,7 @@ class _Writer:
         groups.append([one for one in changes if one.key in SCHEDULE_SETTINGS])
         for group in filter(None, groups):
             try:
-                await self._client.cluster_configure({one.key: one.new for one in group})
+                await Cluster(self._client).set_settings({one.key: one.new for one in group})
             except _REJECTIONS as error:
                 for change in group:
                     self._report(change, error)
@@ -216,7 +225,7 @@ class _Writer:
                 self.made += group
 
     async def _without_own_token(self, changes: list[Change]) -> list[Change]:
-        name = (await self._client.whoami()).name
+        name = (await Auth(self._client).whoami()).name
         for change in changes:
             if change.key == name and change.old is not None and not _is_same_credential(change.old, change.new):
                 reason = "the cluster's token with this name is in use for the copy, so it stays as it is"
@@ -249,7 +258,7 @@ class _Writer:
 
     async def _write(self, change: Change) -> None:
         if change.section == "cors_origins":
-            await self._client.set_cluster_cors(change.new)
+            await Cluster(self._client).set_cors(change.new)
         elif change.section == "buckets":
             await self._write_bucket(change)
         elif change.section == "locks":
@@ -275,43 +284,43 @@ class _Writer:
         settings = {name: getattr(change.new, name) for name in names}
         with suppress(*_REJECTIONS):
             if settings:
-                await self._client.set_bucket(path, **settings)
+                await Buckets(self._client).set(path, **settings)
             return
         for name, value in settings.items():
             try:
-                await self._client.set_bucket(path, **{name: value})
+                await Buckets(self._client).set(path, **{name: value})
             except _REJECTIONS as error:
                 self._report(change, error, f"{name} of {path}")
 
     async def _write_lock(self, lock: LockRecord) -> None:
         try:
-            await self._client.set_object_lock_config(lock.path, lock.mode, days=lock.days, years=lock.years)
+            await Retention(self._client).enable(lock.path, lock.mode, days=lock.days, years=lock.years)
         except errors.NotFound:
             await self._client.mkdir(lock.path, parents=True, exist_ok=True)
-            await self._client.set_object_lock_config(lock.path, lock.mode, days=lock.days, years=lock.years)
+            await Retention(self._client).enable(lock.path, lock.mode, days=lock.days, years=lock.years)
 
     async def _remove(self, change: Change) -> None:
         client, key = self._client, change.key
         with suppress(errors.NotFound, errors.NotADirectory):
             match change.section:
                 case "cors_origins":
-                    await client.set_cluster_cors([])
+                    await Cluster(client).set_cors([])
                 case "history_policies":
-                    await client.set_history_policy(key, None)
+                    await HistoryPolicies(client).set(key, None)
                 case "rules":
-                    await client.set_lifecycle(key, [])
+                    await LifecycleRules(client).set(key, [])
                 case "quotas":
-                    await client.set_quota(key)
+                    await Quotas(client).set(key)
                 case "bindings":
-                    await client.binding_delete(key)
+                    await Bindings(client).delete(key)
                 case "access_policies":
-                    await client.policy_delete(key)
+                    await Policies(client).delete(key)
                 case "tokens" if self._revoke_shares:
                     await revoke_token_and_its_shares(client, key)
                 case "tokens":
-                    await client.token_revoke(key)
+                    await Tokens(client).revoke(key)
                 case "links" | "public_shares":
-                    await client.unshare(change.old.share_name)
+                    await Shares(client).delete(change.old.share_name)
                 case _:
                     raise ValueError(f"records of the section {change.section} cannot be removed")
 

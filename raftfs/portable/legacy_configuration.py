@@ -15,8 +15,18 @@ import msgspec
 
 from raftfs import buckets, paths, permissions
 from raftfs.client import AsyncClient
-from raftfs.client.api.shares import revoke_token_and_its_shares
+from raftfs.client.api.auth import Auth
+from raftfs.client.api.bindings import Bindings
+from raftfs.client.api.buckets import Buckets, HistoryPolicies
+from raftfs.client.api.cluster import Cluster
+from raftfs.client.api.lifecycle import LifecycleRules
+from raftfs.client.api.object_lock import Retention
+from raftfs.client.api.quotas import Quotas
+from raftfs.client.api.shares import Shares, revoke_token_and_its_shares
+from raftfs.client.api.tokens import Tokens
+from raftfs.client.api.users import Policies
 from raftfs.client.http.request import Request
+from raftfs.client.synchronization.methods import Snapshots
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
@@ -51,11 +61,11 @@ class LegacyReader:
     async def read(
         self, sections: Collection[Section], omissions: Omissions, unrequested_reason: str | None
     ) -> Configuration:
-        self._format = (await self._client.cluster_status()).format or 0
+        self._format = (await Cluster(self._client).status()).format or 0
         self._omissions = omissions
         readers: dict[Section, Callable[[], Awaitable[object]]] = {
             "settings": self._read_settings,
-            "cors_origins": self._client.cluster_cors,
+            "cors_origins": Cluster(self._client).cors,
             "buckets": self._read_buckets,
             "locks": self._read_locks,
             "history_policies": self._read_history_policies,
@@ -93,7 +103,7 @@ class LegacyReader:
         return None
 
     async def _read_settings(self) -> dict[str, int]:
-        return (await self._client.cluster_settings()).model_dump(exclude_none=True)
+        return (await Cluster(self._client).settings()).model_dump(exclude_none=True)
 
     async def _read_buckets(self) -> list[models.BucketRecord]:
         records = []
@@ -109,22 +119,22 @@ class LegacyReader:
         return records
 
     async def _read_locks(self) -> list[models.LockRecord]:
-        return [models.LockRecord(**one.model_dump()) for one in await self._client.object_lock_configs()]
+        return [models.LockRecord(**one.model_dump()) for one in await Retention(self._client).show_all()]
 
     async def _read_history_policies(self) -> list[models.HistoryPolicyRecord]:
         return [
             models.HistoryPolicyRecord(path=one.path, ended_ms=one.ended_ms, **one.policy.model_dump())
-            for one in await self._client.history_policies()
+            for one in await HistoryPolicies(self._client).list()
             if one.policy is not None
         ]
 
     async def _read_rules(self) -> list[models.RulesRecord]:
-        found = await self._client.lifecycle_list()
+        found = await LifecycleRules(self._client).list()
         return [models.RulesRecord(path=one.path, rules=one.rules, paused=one.paused) for one in found]
 
     async def _read_bindings(self) -> list[models.BindingRecord]:
         records = []
-        for binding in await self._client.binding_list():
+        for binding in await Bindings(self._client).list():
             fields = binding.model_dump(include=set(models.BindingRecord.model_fields))
             if binding.claim:  # a record has only one form
                 del fields["conditions"]
@@ -143,12 +153,12 @@ class LegacyReader:
                     records.append(await self._token_record(token))
         self._s3_secrets = {one.sha256: one.s3_secret for one in records if one.s3_secret is not None}
         if self._format >= Since.USERS:
-            for token in await self._client.token_list():
+            for token in await Tokens(self._client).list():
                 if token.policies is not None or token.parent is not None:
                     self._omissions.add("user or service account", NEEDS_FORMAT_6, token.name)
         if self._format >= Since.SIGN_IN:
             with suppress(NoSuchRoute, UpgradeUnfinished):
-                for token in await self._client.person_tokens():
+                for token in await Tokens(self._client).list_person():
                     if token.kind == "personal_key":
                         self._omissions.add("personal key", NEEDS_FORMAT_6, token.name)
         return records
@@ -156,7 +166,7 @@ class LegacyReader:
     async def _token_record(self, token: TokenEntry) -> models.TokenRecord:
         s3_secret = None
         if token.s3:
-            s3_secret = self._s3_secrets.get(token.sha256) or await self._client.token_s3_secret(token.name)
+            s3_secret = self._s3_secrets.get(token.sha256) or await Tokens(self._client).s3_secret(token.name)
         creator = None
         if token.created_by is not None:
             provider, _, subject = token.created_by.partition(":")
@@ -174,10 +184,10 @@ class LegacyReader:
         )
 
     async def _list_all_shares(self) -> list[ShareEntry]:
-        grants = (await self._client.whoami()).grants
+        grants = (await Auth(self._client).whoami()).grants
         if not permissions.allows(grants, "publish", paths.ROOT):
             raise Forbidden("listing all shares requires the permission admin:/ or writer:/")
-        return await self._client.shares()
+        return await Shares(self._client).list()
 
     async def _count_links(self) -> list[models.LinkRecord] | None:
         links = [share for share in await self._list_all_shares() if share.type == "link"]
@@ -200,7 +210,7 @@ class LegacyReader:
             elif not is_part_of_policy(share.path, share.listing):
                 records.append(_public_share_record(share.path, share, listing=share.listing))
         for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
-            if (document := await self._client.bucket_policy(name)) is not None:
+            if (document := await Buckets(self._client).show_policy(name)) is not None:
                 records.append(_public_share_record(f"/{name}", policies.get(f"/{name}"), policy=document))
         return records
 
@@ -213,13 +223,13 @@ class LegacyReader:
     async def _read_snapshots(self) -> list[models.SnapshotRecord]:
         return [
             models.SnapshotRecord(**one.model_dump())
-            for one in await self._client.snapshot_list()
+            for one in await Snapshots(self._client).list()
             if one.locked or one.expires_ms is None or not one.name.startswith(HOLD_PREFIX)
         ]
 
     async def _read_quotas(self) -> list[models.QuotaRecord]:
         names = set(models.QuotaRecord.model_fields)
-        return [models.QuotaRecord(**one.model_dump(include=names)) for one in await self._client.quota_list()]
+        return [models.QuotaRecord(**one.model_dump(include=names)) for one in await Quotas(self._client).list()]
 
 
 def is_part_of_policy(path: str, listing: bool) -> bool:
@@ -236,13 +246,13 @@ async def write_legacy_record(client: AsyncClient, change: Change) -> None:
     """Write the new record of a change. Raises UpgradeUnfinished if that would lose one of its restrictions."""
     match record := change.new:
         case models.HistoryPolicyRecord(ended_ms=None):
-            await client.set_history_policy(record.path, HistoryPolicy(age_s=record.age_s, versions=record.versions))
+            await HistoryPolicies(client).set(record.path, HistoryPolicy(age_s=record.age_s, versions=record.versions))
         case models.RulesRecord():
-            await client.set_lifecycle(record.path, without_pause(record).rules)
+            await LifecycleRules(client).set(record.path, without_pause(record).rules)
         case models.QuotaRecord():
-            await client.set_quota(record.path, files_max=record.files_max, bytes_max=record.bytes_max)
+            await Quotas(client).set(record.path, files_max=record.files_max, bytes_max=record.bytes_max)
         case models.BindingRecord():
-            await client.binding_set(
+            await Bindings(client).create(
                 record.name,
                 record.provider,
                 record.claim,
@@ -251,13 +261,13 @@ async def write_legacy_record(client: AsyncClient, change: Change) -> None:
                 conditions=record.conditions,
             )
         case models.AccessPolicyRecord():
-            await client.policy_set(record.name, record.document)
+            await Policies(client).set(record.name, record.document)
         case models.TokenRecord(personal_key=None, parent=None, policies=None, disabled=False):
             await _write_token(client, record, is_replacement=change.old is not None)
         case models.PublicShareRecord(version=None, suspended=False):
             await _write_public_share(client, record)
         case models.SnapshotRecord():
-            await client.snapshot_create(
+            await Snapshots(client).create(
                 record.name,
                 revision=StoreRevision(record.revision),
                 expires_s=_remaining_s(record.expires_ms),
@@ -271,7 +281,7 @@ async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_rep
     if is_replacement:
         with suppress(NotFound):
             await revoke_token_and_its_shares(client, token.name)
-    await client._register_credential(
+    await Tokens(client)._register_credential(
         token.name,
         _format(token.grants),
         _remaining_s(token.expires_ms),
@@ -285,9 +295,11 @@ async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_rep
 
 async def _write_public_share(client: AsyncClient, share: models.PublicShareRecord) -> None:
     if share.policy is not None and share.expires_ms is None:
-        await client.set_bucket_policy(share.path[1:], share.policy)
+        await Buckets(client).set_policy(share.path[1:], share.policy)
     elif share.policy is None and not is_part_of_policy(share.path, share.listing):
-        await client.share(share.path, public=True, listing=share.listing, expires_s=_remaining_s(share.expires_ms))
+        await Shares(client).create(
+            share.path, public=True, listing=share.listing, expires_s=_remaining_s(share.expires_ms)
+        )
     else:
         raise UpgradeUnfinished(NEEDS_FORMAT_6)
 

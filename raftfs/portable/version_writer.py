@@ -11,6 +11,8 @@ from typing import Any, Final, NamedTuple, Self
 
 from raftfs import errors, limits, paths
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.api.auth import Auth
+from raftfs.client.api.history import History
 from raftfs.client.api.transfer import BatchLimit, for_each
 from raftfs.client.http.body import SeekableBody
 from raftfs.errors import RaftfsError
@@ -385,7 +387,7 @@ class VersionWriter:
             change.content = None
 
     async def _may_write(self) -> bool:
-        grants = (await self._client.whoami()).grants
+        grants = (await Auth(self._client).whoami()).grants
         return any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
 
     def _build_transaction(self, changes: Sequence[_Change]) -> Transaction:
@@ -419,7 +421,7 @@ class VersionWriter:
         revisions = [one.revision for one in versions if one.record.version_id is None]
         if_match = next((one.revision for one in versions if one.record.is_current), None)
         try:
-            await self._client.forget(
+            await History(self._client).delete(
                 key.path, revisions, version_ids=ids, if_match=if_match, as_replicator=self._is_replicator
             )
         except _VERSION_ERRORS as error:

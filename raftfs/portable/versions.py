@@ -94,7 +94,7 @@ class StoredVersion(NamedTuple):
 
     record: VersionRecord
     revision: FileRevision
-    """Identifies it for ``forget``, ``set_retention`` and ``set_legal_hold``."""
+    """Identifies it for ``History.delete``, ``Retention.set`` and ``Retention.hold``."""
     at: StoreRevision
     """The revision to request in order to read its data."""
     position: int

@@ -37,7 +37,7 @@ async def is_allowed(gateway_store: GatewayClient, request: S3Request, operation
     if FORCE_DELETE in request.headers or SNOWBALL_EXTRACT in request.headers:  # these reach other keys
         return False
     try:
-        document = await gateway_store.bucket_policy(request.bucket)
+        document = await gateway_store.buckets.show_policy(request.bucket)
     except errors.UpgradeUnfinished:  # the nodes have no policies yet
         return False
     writable = supported_access(document, request.bucket).writable

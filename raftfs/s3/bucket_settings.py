@@ -119,7 +119,7 @@ class BucketSettingsCache:
         cached = self._cache.get(path)
         if cached is not None and (cached.lifecycle.version, cached.stamp) == (version, stamp):
             return cached.lifecycle
-        found = await self._store.lifecycle(path)
+        found = await self._store.admin.lifecycle.show(path)
         return BucketLifecycle(found.version, found.rules, self._lifecycle_day_s)
 
     async def default_cors_origins(self, stamp: str) -> list[str]:
@@ -127,7 +127,7 @@ class BucketSettingsCache:
         for the current request, or ""."""
         if not confirms_origins(stamp, self._default_origins):
             try:
-                self._default_origins = await self._store.cluster_cors()
+                self._default_origins = await self._store.admin.cluster.cors()
             except (Forbidden, NoSuchRoute):  # NoSuchRoute: from a node of an older release
                 return []
             except RaftfsError as error:

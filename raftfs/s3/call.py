@@ -101,7 +101,7 @@ class S3Call:
     async def fetch_grants(self) -> list[Grant]:
         """Return the key's current grants. This counts as a use of the key and against its rate limit, and fails if the
         key is revoked."""
-        identity = await self.store.whoami()
+        identity = await self.store.auth.whoami()
         owner = identity.person or identity.name
         if owner and owner != self._signer.access_key:  # the nodes' audit records also name both
             self.request.client.name = owner
@@ -214,7 +214,7 @@ class S3Call:
 
     async def require_object_lock(self) -> None:
         """Raise S3Error unless object lock is enabled for the requested object."""
-        if await self.for_lookups().store.object_lock_config(self.path) is None:
+        if await self.for_lookups().store.admin.retention.show(self.path) is None:
             await self.require_bucket()
             raise S3Error("InvalidRequest", "Object lock is not enabled for this bucket", BucketName=self.bucket)
 

@@ -238,7 +238,7 @@ class LocalCluster:
         with self.client() as client:
             while True:
                 try:
-                    secret = client.token_create(_S3_KEY_NAME, ["admin:/"], token=secret, s3=True)
+                    secret = client.admin.tokens.create(_S3_KEY_NAME, ["admin:/"], token=secret, s3=True)
                     break
                 except UpgradeUnfinished:
                     if time.monotonic() > deadline:
@@ -294,7 +294,7 @@ class LocalCluster:
 
     def grow(self) -> str:
         """Start one more node with an empty data directory, and return its name. To make it a member, call
-        ``Client.cluster_add``."""
+        ``Client.admin.cluster.add``."""
         with lock_cluster_directory(self.dir):
             self._layout = replace(self._layout, nodes=self._layout.nodes + 1)
             self._grown_nodes += 1

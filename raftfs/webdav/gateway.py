@@ -89,7 +89,7 @@ class WebdavGateway:
     async def _log_denial(self, request: http.Request, status: int) -> None:
         if status == 403:
             try:
-                identity = await self._auth.store.whoami()
+                identity = await self._auth.store.auth.whoami()
             except (Unauthorized, TooManyRequests):  # the node has now logged this caller
                 return
             except RaftfsError:

@@ -191,7 +191,7 @@ class DavLockManager:
 
     async def list_locks(self) -> list[DavLock]:
         """Return all locks that are visible to the caller or to the gateway. Raises DavError if some may be missing."""
-        leases, more = await asyncio.gather(self._store.lease_list(), self._list_leases_with_gateway_token())
+        leases, more = await asyncio.gather(self._store.leases.list(), self._list_leases_with_gateway_token())
         known = {lease.name: lease for lease in (*more, *leases)}
         seen = {lease.name for lease in leases}
         locks = [lock for lease in known.values() if (lock := _lock_from_lease(lease)) is not None]
@@ -199,20 +199,20 @@ class DavLockManager:
 
     async def _list_leases_with_gateway_token(self) -> list[LeaseEntry]:
         try:
-            return [] if self._own_client is None else await self._own_client.lease_list()
+            return [] if self._own_client is None else await self._own_client.leases.list()
         except Unauthorized as error:  # the gateway's token was revoked or has expired
             if await self._caller_sees_all_locks():
                 return []
             raise DavError(503, f"the gateway cannot read the locks; check its token: {error.detail}") from None
 
     async def _caller_sees_all_locks(self) -> bool:
-        identity = await self._store.whoami()
+        identity = await self._store.auth.whoami()
         return permissions.allows(identity.grants, "list", paths.ROOT)
 
     async def acquire(self, lock: DavLock, ttl_s: float) -> DavLock:
         """Acquire a lock and return it. Raises DavError if it conflicts with an earlier lock."""
         lock = lock._replace(id=str(uuid.uuid4()))
-        taken = await self._store.lease_acquire(
+        taken = await self._store.leases.acquire(
             lock.lease_name, ttl_s=_PROVISIONAL_TTL_S, holder=lock.encoded_lease_holder
         )
         lock = lock._replace(fencing_token=taken.token)
@@ -227,13 +227,13 @@ class DavLockManager:
 
     async def renew(self, lock: DavLock, ttl_s: float) -> DavLock:
         """Extend a lock, and return it with its new expiry. Raises LeaseLost."""
-        renewed = await self._store.lease_renew(lock.lease_name, lock.fencing_token, ttl_s=ttl_s)
+        renewed = await self._store.leases.renew(lock.lease_name, lock.fencing_token, ttl_s=ttl_s)
         return lock._replace(expires_ms=renewed.expires_ms)
 
     async def release(self, lock: DavLock) -> None:
         """Release a lock. It is no error if it has expired meanwhile."""
         with suppress(LeaseLost, NotFound):
-            await self._store.lease_release(lock.lease_name, lock.fencing_token)
+            await self._store.leases.release(lock.lease_name, lock.fencing_token)
 
     async def try_release(self, locks: Iterable[DavLock]) -> None:
         """Release locks, ignoring errors: a lock that cannot be released will expire."""

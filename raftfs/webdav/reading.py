@@ -34,7 +34,7 @@ _SECURITY_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Securi
 
 async def options(call: DavRequest) -> Response:
     """Return the supported methods. Checks the token, because Explorer prompts for a password only on OPTIONS."""
-    await call.store.whoami()
+    await call.store.auth.whoami()
     headers = {"DAV": DAV_CLASSES, "MS-Author-Via": "DAV", "Allow": ", ".join(METHODS), "Accept-Ranges": "bytes"}
     return Response(headers=headers)
 

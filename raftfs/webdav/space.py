@@ -43,13 +43,13 @@ class SpaceMeter:
         async with self._query_lock:
             if time.monotonic() - self._queried_s >= _CACHE_TTL_S:
                 self._queried_s = time.monotonic()  # before the query, so that waiters do not each repeat a failure
-                self._cached_free_bytes = (await store.cluster_status()).free_bytes
+                self._cached_free_bytes = (await store.admin.cluster.status()).free_bytes
         return self._cached_free_bytes
 
 
 async def _read_quota(store: AsyncClient, path: str) -> Quota | None:
     """Return the quota of a directory, or None if the caller may not see it."""
     try:
-        return await store.quota(path)
+        return await store.admin.quotas.show(path)
     except (Forbidden, NotFound):
         return None

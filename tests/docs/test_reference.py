@@ -14,7 +14,6 @@ from docs.references.limits import format_limit
 from docs.references.python import attributes
 from raftfs import config, limits
 from raftfs.client.api.buckets import BucketChanges
-from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.blocking.client import ReadWriteMode
 from raftfs.client.http.body import Body, SeekableBody
@@ -70,7 +69,7 @@ UNEXPORTED_TYPES = {
     Body, SeekableBody,  # internal wrappers of the data that is passed to calls
     raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors
     Configured,  # the base of both clients
-    AsyncLease, Opening,  # only for `async with`
+    Opening,  # only for `async with`
     BucketChanges,  # only for keyword arguments
     BinaryMode, ReadWriteMode, TextMode,  # the modes of Python's open
 }  # fmt: skip

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from raftfs import permissions
-from raftfs.client.api.cluster import parse_grants
+from raftfs.client.api.tokens import parse_grants
 from raftfs.errors import InvalidRequest
 from raftfs.permissions import GrantLike, PlainGrant
 

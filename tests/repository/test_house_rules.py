@@ -14,6 +14,7 @@ from functools import cached_property
 
 import pytest
 
+from docs.references.clients import new_names
 from raftfs.http.routes import ROUTES
 from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
@@ -89,6 +90,8 @@ def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
     """A test that patches our own code no longer tests that code; inject a fake instead."""
     if not source.is_in("tests", "bench") or not re.search("mock|monkeypatch", source.text):
         return
+    if source.name == "tests/client/test_namespaces.py":  # it checks that users can patch the clients
+        return
     own = _names_from_own_packages(source.nodes)
     for node in source.nodes:
         if any(f"{module}.".startswith(("mock.", "unittest.mock.")) for module in _imported_modules(node)):
@@ -130,6 +133,24 @@ def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
             has_unit = any(word in ("BYTES", "MS", "S") or (word.endswith("S") and len(word) > 3) for word in words)
             if not has_unit:
                 yield f"{source.name}:{node.lineno}: {node.target.id} names no unit"
+
+
+RENAMED_METHODS = "|".join(new_names())
+EARLIER_NAME = re.compile(
+    rf"(?:client|(?<!self\.)store|\bfs|\bClient|source|target|cluster|node)\.({RENAMED_METHODS})\("  # a call
+    rf"|`(?:fs\.|(?:Async)?Client\.)(?=\w+_)({RENAMED_METHODS})`"  # a mention
+)
+WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/fault_injection/simulation/", "raftfs/compatibility/", "tests/")
+
+
+def clients_are_called_by_new_names(source: SourceFile) -> Iterator[str]:
+    """The earlier names of client methods exist only for released programs, and for the tests."""
+    if source.name.startswith((*WITHOUT_CLIENTS, "docs/reference/python.md")):
+        return
+    for found in EARLIER_NAME.finditer(source.text):
+        name = found[1] or found[2]
+        line = source.text.count("\n", 0, found.start()) + 1
+        yield f"{source.name}:{line}: {name} is now {new_names()[name]}"
 
 
 STATE_MACHINE = "raftfs/server/state/"
@@ -242,6 +263,7 @@ RULES: tuple[Rule, ...] = (
     functions_fit_a_screen,
     packages_have_a_docstring,
     limits_name_their_unit,
+    clients_are_called_by_new_names,
     state_limits_come_from_the_format,
 )
 
@@ -287,6 +309,12 @@ def test_work_tree_follows_every_rule() -> None:
     assert not violations, "\n" + "\n".join(violations)
 
 
+def test_manual_uses_the_new_names_of_client_methods() -> None:
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    sources = [SourceFile(str(page.relative_to(ROOT)), page.read_text(encoding="utf-8")) for page in pages]
+    assert [violation for source in sources for violation in clients_are_called_by_new_names(source)] == []
+
+
 def test_every_exempt_module_of_the_state_machine_exists() -> None:
     exempt = {"rules", *READ_ONLY, *EXEMPT_CONSTANTS}
     assert [module for module in exempt if not (ROOT / STATE_MACHINE / f"{module}.py").exists()] == []
@@ -297,6 +325,9 @@ def _function_of_length(lines: int) -> str:
 
 
 VIOLATIONS = [
+    (clients_are_called_by_new_names, "cli/x.py", "await self._client.token_list()\n"),
+    (clients_are_called_by_new_names, "bench/x.py", "fs.history('/a')\n"),
+    (clients_are_called_by_new_names, "docs/how-to/x.md", "Use `Client.sync_put`.\n"),
     (one_module_owns_fsync, "raftfs/server/chunks/store.py", "import os\nos.fsync(3)\n"),
     (one_module_owns_fsync, "cli/main.py", "import os\nsync = os.fdatasync\n"),
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
@@ -341,6 +372,7 @@ VIOLATIONS = [
 ]
 
 VALID_EXAMPLES = [
+    (clients_are_called_by_new_names, "cli/x.py", "await client.history.list('/a')\ntx.set_public('/a')\n"),
     (one_module_owns_fsync, "raftfs/disk/fsync.py", "import os\nos.fsync(3)\n"),
     (
         one_module_owns_fsync,

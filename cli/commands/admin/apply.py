@@ -63,7 +63,7 @@ def apply(
 
     connection.run_with_client(lambda client: Reconciler(client, report, dry_run=dry_run).apply(wanted, wait_s=wait))
     if wanted.bindings:
-        providers = connection.run_with_client(lambda client: client.providers())
+        providers = connection.run_with_client(lambda client: client.auth.providers())
         _warn_about_bindings(wanted, {one.name: one.issuer for one in providers})
     summary = f"{plural(len(changes), 'change')} {'to make (dry run)' if dry_run else 'made'}"
     output.result(

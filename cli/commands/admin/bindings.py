@@ -68,10 +68,10 @@ def create(
     conditions = [first, *(others or ())]
 
     async def work(client: AsyncClient) -> Binding:
-        if not replace and any(one.name == name for one in await client.binding_list()):
+        if not replace and any(one.name == name for one in await client.admin.bindings.list()):
             raise AlreadyExists(f"the binding {name} exists: use --replace to change it", outcome="not_applied")
-        known = [one.name for one in await client.providers()]
-        created = await client.binding_set(
+        known = [one.name for one in await client.auth.providers()]
+        created = await client.admin.bindings.create(
             name, provider, grants=grants, conditions=conditions, trust_claims=trust_claims
         )
         if provider not in known and not output.is_json_mode():  # the nodes may be configured later
@@ -87,7 +87,7 @@ def create(
 @connection.with_client_options
 def list_bindings() -> None:
     """List the bindings."""
-    found = connection.run_with_client(lambda client: client.binding_list())
+    found = connection.run_with_client(lambda client: client.admin.bindings.list())
     rows = [(one.name, _match_text(one), grants_text(one), creator_text(one)) for one in found]
     output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS", "CREATOR"), *rows]))
     for binding in found:
@@ -98,7 +98,7 @@ def list_bindings() -> None:
 @connection.with_client_options
 def delete(name: Annotated[str, typer.Argument(metavar="NAME", help="Name as in `raftfs binding list`.")]) -> None:
     """Delete a binding, and revoke the sessions and personal keys that depend on it."""
-    connection.run_with_client(lambda client: client.binding_delete(name))
+    connection.run_with_client(lambda client: client.admin.bindings.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
 
 
@@ -113,7 +113,7 @@ def rejections(
 
     Each node remembers its latest rejections until it restarts. Claims are shown only if the provider has signed them.
     """
-    found = connection.run_with_client(lambda client: client.rejected_sign_ins())
+    found = connection.run_with_client(lambda client: client.admin.bindings.rejections())
     if person is not None:
         found.rejections = [one for one in found.rejections if person in (one.person, one.display_name)]
     lines = [line for one in found.rejections for line in _rejection_lines(one)]

@@ -73,7 +73,7 @@ async def sign_in_by_redirect(
     if not result.get("code"):
         reason = result.get("error_description") or result.get("error") or "no reason given"
         raise SignInFailed(f"the provider {provider.name} rejected the sign-in: {reason}")
-    return await client.sign_in_with_code(
+    return await client.auth.login_with_code(
         provider.name, result["code"], code_verifier=verifier, redirect_uri=redirect_uri, nonce=nonce
     )
 

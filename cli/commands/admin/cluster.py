@@ -42,7 +42,7 @@ def status() -> None:
     last applied Raft log entry. LAG: number of log entries that the member is behind the leader. MISSING: number of
     chunks that the member has yet to fetch. FORMATS: data format versions that the member's release supports.
     """
-    found = connection.run_with_client(lambda client: client.cluster_status())
+    found = connection.run_with_client(lambda client: client.admin.cluster.status())
     output.result(found, *_cluster_status_lines(found))
 
 
@@ -58,12 +58,11 @@ def capacity() -> None:
     The table of uses requires admin:/. Data that several uses share is counted once, for the first of: files, locks,
     history policies, snapshots, history, uploads.
     """
-    from raftfs.client.doctor import fetch_disk_usage  # imported late, like the client, to keep startup fast
-    from raftfs.diagnosis import explain_unknown_usage
+    from raftfs.diagnosis import explain_unknown_usage  # imported late to keep startup fast
 
-    found = connection.run_with_client(lambda client: client.cluster_placement())
+    found = connection.run_with_client(lambda client: client.admin.cluster.placement())
     try:
-        usage = connection.run_with_client(fetch_disk_usage)
+        usage = connection.run_with_client(lambda client: client.admin.cluster.usage())
         unknown = None
     except RaftfsError as error:
         usage = []
@@ -112,9 +111,11 @@ def place(
     staying, chosen = with_members or (), _parse_witness(witness or [], no_witness)
     report = connection.run_with_client(
         lambda client: (
-            client.cluster_placement(copies=number, without=draining, with_members=staying, witness=chosen, plan=True)
+            client.admin.cluster.placement(
+                copies=number, without=draining, with_members=staying, witness=chosen, plan=True
+            )
             if dry_run
-            else client.cluster_place(copies=number, without=draining, with_members=staying, witness=chosen)
+            else client.admin.cluster.place(copies=number, without=draining, with_members=staying, witness=chosen)
         )
     )
     output.result(report, *_placement_lines(report))
@@ -163,7 +164,7 @@ def add(
 ) -> None:
     """Add a member to the cluster. Start its node with an empty data directory. It joins as a learner, and becomes a
     voter once it has caught up."""
-    _add_member_and_await_promotion(lambda client: client.cluster_add(member, peer, url), wait)
+    _add_member_and_await_promotion(lambda client: client.admin.cluster.add(member, peer, url), wait)
 
 
 @app.command()
@@ -178,7 +179,8 @@ def replace(
     """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
     directory."""
     _add_member_and_await_promotion(
-        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_WaitReasonPrinter().show), wait
+        lambda client: client.admin.cluster.replace(member, peer, url, force=force, on_wait=_WaitReasonPrinter().show),
+        wait,
     )
 
 
@@ -192,7 +194,7 @@ def move(
     """Change the addresses of a member, keeping its data. Start its node with the new addresses first."""
     if peer is None and url is None:
         raise InvalidRequest("specify the member's new address with --peer, --url or both")
-    found = connection.run_with_client(lambda client: client.cluster_move(member, peer, url))
+    found = connection.run_with_client(lambda client: client.admin.cluster.move(member, peer, url))
     output.result(found, f"{found.id}: {found.peer}, {found.url}")
 
 
@@ -206,7 +208,7 @@ def remove(
     The command first waits, for at most --timeout, until all of the member's chunks are replicated to other members.
     """
     connection.run_with_client(
-        lambda client: client.cluster_remove(member, force=force, on_wait=_WaitReasonPrinter().show)
+        lambda client: client.admin.cluster.remove(member, force=force, on_wait=_WaitReasonPrinter().show)
     )
     output.result({"removed": member}, f"{member}: removed")
 
@@ -221,8 +223,8 @@ def transfer(
     """Transfer leadership to another member. No writes are lost."""
 
     async def work(client: AsyncClient) -> ClusterStatus:
-        await client.cluster_transfer(to)
-        return await client.cluster_status()
+        await client.admin.cluster.transfer(to)
+        return await client.admin.cluster.status()
 
     found = connection.run_with_client(work)
     output.result({"leader": found.leader}, f"leader: {found.leader.id if found.leader else 'not elected yet'}")
@@ -250,7 +252,7 @@ def wait(
         )
         return
     found = connection.run_with_client(
-        lambda client: client.cluster_wait(away or (), on_wait=_WaitReasonPrinter().show)
+        lambda client: client.admin.cluster.wait(away or (), on_wait=_WaitReasonPrinter().show)
     )
     there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
     lost = max((member.lost_chunks or 0 for member in found.members), default=0)
@@ -283,7 +285,7 @@ def settings(
             confirmation.warn(warning)
     confirmation.ask_if_warned()
     found = connection.run_with_client(
-        lambda client: client.cluster_configure(updates) if updates else client.cluster_settings()
+        lambda client: client.admin.cluster.set_settings(updates) if updates else client.admin.cluster.settings()
     ).model_dump(exclude_none=True)
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
 
@@ -303,8 +305,8 @@ def cors(
 
     async def work(client: AsyncClient) -> list[str]:
         if off or origins:
-            await client.set_cluster_cors(origins or [])
-        return await client.cluster_cors()
+            await client.admin.cluster.set_cors(origins or [])
+        return await client.admin.cluster.cors()
 
     found = connection.run_with_client(work)
     output.result({"origins": found}, *(found or ["off"]))
@@ -348,7 +350,7 @@ def _add_member_and_await_promotion(change: Callable[[AsyncClient], Awaitable[Me
                 last_line = line
             await deadline.sleep(_POLL_S, line, line)
             try:
-                found = {one.id: one for one in (await client.cluster_status()).members}
+                found = {one.id: one for one in (await client.admin.cluster.status()).members}
             except (Unavailable, DeadlineExceeded) as error:
                 line = f"{member.id}: progress unknown: {error.detail}"
                 continue

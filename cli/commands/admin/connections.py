@@ -231,7 +231,7 @@ def _validate(new: Connection, *, should_connect: bool) -> None:
 
     async def identify() -> None:
         async with client:
-            await client.whoami()
+            await client.auth.whoami()
 
     if not should_connect:
         return

@@ -84,7 +84,7 @@ def _scrub_cluster_and_report() -> None:
 async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     """Have every member verify all its data, then allow a limited time for repairs."""
     deadline, last_line, polls_left = WaitDeadline(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
-    reports = await client.cluster_scrub(start=True)
+    reports = await client.admin.cluster.scrub(start=True)
     while any(report.running for report in reports) or (
         polls_left > 0 and any(map(_is_scrub_result_provisional, reports))
     ):
@@ -94,7 +94,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
         await deadline.sleep(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
         try:
-            reports = await client.cluster_scrub()
+            reports = await client.admin.cluster.scrub()
         except (Unavailable, DeadlineExceeded) as error:
             failure = f"progress unknown: {error.detail}"
         busy = [report for report in reports if report.running and report.bytes > limits.CHUNK_BYTES]

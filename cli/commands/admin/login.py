@@ -71,9 +71,9 @@ def login(
     async def work(client: AsyncClient) -> Credential:
         cluster = await _fetch_cluster_identity(client)
         if jwt is not None:
-            session = await client.sign_in_with_jwt(read_jwt(jwt), provider=provider)
+            session = await client.auth.login_with_jwt(read_jwt(jwt), provider=provider)
         else:
-            chosen = await client.provider(await _choose_provider(client, provider))
+            chosen = await client.auth.provider(await _choose_provider(client, provider))
             session = await _run_flow(client, chosen, flow, port, may_open_browser=not no_browser)
         if cluster is None:
             raise UpgradeUnfinished("the cluster has just been upgraded: run `raftfs login` again")
@@ -150,11 +150,11 @@ async def _fetch_cluster_identity(client: AsyncClient) -> str | None:
 async def _revoke(client: AsyncClient, session: StoredSession) -> None:
     async with type(client).from_options(replace(client.options, token=session.token)) as owner:
         with suppress(Unauthorized):  # it has expired
-            await owner.sign_out()
+            await owner.auth.logout()
 
 
 async def _choose_provider(client: AsyncClient, name: str | None) -> str:
-    names = [one.name for one in await client.providers() if one.client_id is not None]
+    names = [one.name for one in await client.auth.providers() if one.client_id is not None]
     if not names:
         raise ConfigError(
             "this cluster has no identity provider for people: ask an administrator for an access token, or to add "
@@ -173,7 +173,7 @@ async def _run_flow(
     use_browser = may_open_browser and browser_sign_in.has_browser()
     if flow == "device" or (flow == "auto" and provider.device_flow):
         try:
-            device = await client.device_authorization(provider.name)
+            device = await client.auth.start_device_login(provider.name)
         except _DEVICE_FLOW_ERRORS as error:
             if flow == "device" or provider.authorization_endpoint is None:
                 raise
@@ -181,7 +181,7 @@ async def _run_flow(
         else:
             url = device.verification_uri_complete or device.verification_uri
             browser_sign_in.show_url(f"To sign in, confirm the code {device.user_code} at:", url, use_browser)
-            return await client.sign_in_with_device(provider.name, device)
+            return await client.auth.login_with_device(provider.name, device)
     if not use_browser:  # nothing listens, so no port can be picked
         port = port or _REDIRECT_PORT_DEFAULT
     return await browser_sign_in.sign_in_by_redirect(client, provider, port, use_browser)

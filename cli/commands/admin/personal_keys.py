@@ -41,7 +41,7 @@ def create(
     expires_s = parse_expiry(expires)
     with reserving_secret_file(file):
         key = connection.run_with_client(
-            lambda client: client.key_create(label, grants or [], expires_s=expires_s, s3=s3)
+            lambda client: client.auth.create_key(label, grants or [], expires_s=expires_s, s3=s3)
         )
         lines = [f"AWS_ACCESS_KEY_ID={key.name}", f"AWS_SECRET_ACCESS_KEY={key.secret}"] if s3 else [key.secret]
         if file is None:
@@ -56,7 +56,7 @@ def create(
 @connection.with_client_options
 def list_keys() -> None:
     """List your personal keys."""
-    found = connection.run_with_client(lambda client: client.key_list())
+    found = connection.run_with_client(lambda client: client.auth.list_keys())
     rows = [
         (one.name, one.label, "S3 key" if one.s3 else "token", grants_text(one), output.local_time(one.expires_ms))
         for one in found
@@ -70,5 +70,5 @@ def revoke(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name as in `raftfs token list --personal`.")],
 ) -> None:
     """Revoke one of your personal keys."""
-    connection.run_with_client(lambda client: client.key_revoke(name))
+    connection.run_with_client(lambda client: client.auth.revoke_key(name))
     output.result({"revoked": [name]}, f"{name}: revoked")

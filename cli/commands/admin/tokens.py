@@ -179,11 +179,11 @@ async def _register(wanted: _NewCredential, client: AsyncClient) -> tuple[str | 
     has_auth = await _has_access_control(client)  # first, because the caller may replace its own token
     secret = None
     if wanted.is_certificate:
-        await client.certificate_allow(
+        await client.admin.tokens.allow_certificate(
             wanted.name, wanted.grants, expires_s=wanted.expires_s, requests_per_s=wanted.rate, issuer=wanted.is_issuer
         )
     else:
-        secret = await client.token_create(
+        secret = await client.admin.tokens.create(
             wanted.name,
             wanted.grants,
             token=wanted.secret,
@@ -216,7 +216,7 @@ def _print_created(wanted: _NewCredential, secret: str | None, file: Path | None
 
 async def _report_inherited_limits(client: AsyncClient, name: str, expires_s: float | None, rate: int) -> None:
     try:
-        found = [one for one in await client.token_list() if one.name == name]
+        found = [one for one in await client.admin.tokens.list() if one.name == name]
     except RaftfsError as error:  # the new secret must be printed in any case
         output.say(f"raftfs: cannot check whether {name} inherits an expiry or a rate limit: {error.detail}")
         return
@@ -257,9 +257,9 @@ def list_tokens(
     people = people or person is not None
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
-        return await (client.person_tokens(person) if people else client.token_list()), await _has_access_control(
-            client
-        )
+        return await (
+            client.admin.tokens.list_person(person) if people else client.admin.tokens.list()
+        ), await _has_access_control(client)
 
     found, has_auth = connection.run_with_client(work)
     if descendants_of is not None:
@@ -348,7 +348,7 @@ def revoke(
 def _revoke_with_descendants(names: list[str]) -> None:
     async def work(name: str, client: AsyncClient) -> dict[str, list[str]]:
         found = await _list_descendants(name, client)
-        await client.token_revoke(name, descendants=True)
+        await client.admin.tokens.revoke(name, descendants=True)
         return found
 
     revoked = {name: connection.run_with_client(partial(work, name)) for name in names}
@@ -360,11 +360,11 @@ def _revoke_with_descendants(names: list[str]) -> None:
 
 
 async def _list_descendants(name: str, client: AsyncClient) -> dict[str, list[str]]:
-    is_admin = any((one.role, one.prefix) == ("admin", "/") for one in (await client.whoami()).grants)
-    bindings = await client.binding_list() if is_admin else []
+    is_admin = any((one.role, one.prefix) == ("admin", "/") for one in (await client.auth.whoami()).grants)
+    bindings = await client.admin.bindings.list() if is_admin else []
     return {
-        "tokens": [one.name for one in await client.token_list() if name in one.ancestors and one.name != name],
-        "shares": [one.name for one in await client.shares() if name in one.ancestors],
+        "tokens": [one.name for one in await client.admin.tokens.list() if name in one.ancestors and one.name != name],
+        "shares": [one.name for one in await client.shares.list() if name in one.ancestors],
         "bindings": [one.name for one in bindings if name in one.ancestors],
     }
 
@@ -405,7 +405,9 @@ def _revoke_tokens(names: list[str], shares: bool | None) -> None:
 
 def _revoke_person(person: str, shares: bool | None, tokens: bool, descendants: bool) -> None:
     connection.run_with_client(
-        lambda client: client.person_revoke(person, shares=bool(shares), tokens=tokens, descendants=descendants)
+        lambda client: client.admin.tokens.revoke_person(
+            person, shares=bool(shares), tokens=tokens, descendants=descendants
+        )
     )
     extras = {"shares": shares, "tokens": tokens, "descendants": descendants}
     revoked = ["sessions", "personal keys", *(name for name, is_set in extras.items() if is_set)]
@@ -416,19 +418,19 @@ def _revoke_person(person: str, shares: bool | None, tokens: bool, descendants: 
 
 async def _list_tokens_if_permitted(client: AsyncClient) -> list[TokenEntry]:
     try:
-        return await client.token_list()
+        return await client.admin.tokens.list()
     except Forbidden:
         return []
 
 
 async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareEntry]:
-    return await client.shares(token=name)
+    return await client.shares.list(token=name)
 
 
 async def _revoke_token(name: str, with_shares: bool, client: AsyncClient) -> None:
     from raftfs.client.api.shares import revoke_token_and_its_shares
 
-    await (revoke_token_and_its_shares(client, name) if with_shares else client.token_revoke(name))
+    await (revoke_token_and_its_shares(client, name) if with_shares else client.admin.tokens.revoke(name))
 
 
 def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:
@@ -448,7 +450,7 @@ def _share_count_text(shares: list[ShareEntry]) -> str:
 @connection.with_client_options
 def whoami() -> None:
     """Show your authenticated name and your permissions."""
-    found = connection.run_with_client(lambda client: client.whoami())
+    found = connection.run_with_client(lambda client: client.auth.whoami())
     name = person_text(found) or found.name or "anonymous (access control is disabled)"
     lines = [f"{name}: {grants_text(found)}"]
     if found.kind is not None:
@@ -457,7 +459,7 @@ def whoami() -> None:
 
 
 async def _has_access_control(client: AsyncClient) -> bool:
-    return (await client.whoami()).name is not None
+    return (await client.auth.whoami()).name is not None
 
 
 def _warn_if_auth_disabled(has_auth: bool) -> None:

@@ -16,7 +16,7 @@ from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.client.unfinished_uploads import UnfinishedUpload
+    from raftfs.client.api.uploads import UnfinishedUpload
 
 _HEADINGS: Final = ("SIZE", "IDLE", "EXPIRES", "TYPE", "PATH")
 
@@ -32,7 +32,7 @@ def list_uploads(
 
     SIZE: the data received so far. IDLE: the time since the upload last received data.
     """
-    found = connection.run_with_client(lambda client: _list(client, path))
+    found = connection.run_with_client(lambda client: client.admin.uploads.list(path))
     output.result({"uploads": list(map(_as_json, found))}, *_table(found) or [f"no unfinished uploads below {path}"])
 
 
@@ -59,12 +59,10 @@ def abort(
         idle_s = 0 if idle == "0" else amounts.parse_duration(idle)
 
     async def work(client: AsyncClient) -> tuple[list[UnfinishedUpload], int]:
-        from raftfs.client.unfinished_uploads import abort_uploads  # imported late to keep startup fast
-
-        found = await _list(client, path)
+        found = await client.admin.uploads.list(path)
         chosen = _select_idle(found, idle_s)
         if not dry_run:
-            await abort_uploads(client, chosen)
+            await client.admin.uploads.abort(chosen)
         return chosen, len(found) - len(chosen)
 
     chosen, kept = connection.run_with_client(work)
@@ -73,12 +71,6 @@ def abort(
     if kept:
         summary += f"; kept {kept} that received data in the last {idle}, and need a shorter --idle"
     output.result({"aborted": list(map(_as_json, chosen)), "kept": kept, "dry_run": dry_run}, *_table(chosen), summary)
-
-
-async def _list(client: AsyncClient, path: str) -> list[UnfinishedUpload]:
-    from raftfs.client import unfinished_uploads  # imported late to keep startup fast
-
-    return await unfinished_uploads.list_uploads(client, path)
 
 
 def _select_idle(uploads: list[UnfinishedUpload], idle_s: float) -> list[UnfinishedUpload]:

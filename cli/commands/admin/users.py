@@ -48,7 +48,7 @@ def set_policy(
 ) -> None:
     """Create or replace a policy. The permissions of its users change immediately."""
     document = _read_document(file)
-    policy = connection.run_with_client(lambda client: client.policy_set(name, document))
+    policy = connection.run_with_client(lambda client: client.admin.policies.set(name, document))
     output.result(policy, f"{name}: {_grants_text(policy)}")
 
 
@@ -56,7 +56,7 @@ def set_policy(
 @connection.with_client_options
 def show_policy(name: _PolicyName) -> None:
     """Print the document of a policy."""
-    policy = connection.run_with_client(lambda client: client.policy(name))
+    policy = connection.run_with_client(lambda client: client.admin.policies.show(name))
     output.result(policy, *policy.document.splitlines())
 
 
@@ -64,7 +64,7 @@ def show_policy(name: _PolicyName) -> None:
 @connection.with_client_options
 def list_policies() -> None:
     """List the policies, with the permissions to which they translate."""
-    policies = connection.run_with_client(lambda client: client.policy_list())
+    policies = connection.run_with_client(lambda client: client.admin.policies.list())
     rows = [(policy.name, _grants_text(policy)) for policy in policies]
     output.result(policies, *output.align_columns([("NAME", "PERMISSIONS"), *rows]))
 
@@ -73,7 +73,7 @@ def list_policies() -> None:
 @connection.with_client_options
 def delete_policy(name: _PolicyName) -> None:
     """Delete a policy that is not attached to any user."""
-    connection.run_with_client(lambda client: client.policy_delete(name))
+    connection.run_with_client(lambda client: client.admin.policies.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
 
 
@@ -90,9 +90,9 @@ def create_user(
     secret = chosen or _make_secret()
 
     async def work(client: AsyncClient) -> User:
-        if any(user.name == name for user in await client.user_list()):
+        if any(user.name == name for user in await client.admin.users.list()):
             raise AlreadyExists(f"the user {name} exists: use `raftfs user set` to change it", outcome="not_applied")
-        return await client.user_set(name, secret=secret, policies=policies)
+        return await client.admin.users.set(name, secret=secret, policies=policies)
 
     _report_creation("user", connection.run_with_client(work), None if chosen else secret)
 
@@ -108,8 +108,8 @@ def edit_user(
         raise typer.BadParameter("specify --enable, --disable, --secret-from or --secret-env")
 
     async def work(client: AsyncClient) -> User:
-        await client.user(name)  # or a mistyped name would create a user
-        return await client.user_set(name, secret=secret, enabled=enabled)
+        await client.admin.users.show(name)  # or a mistyped name would create a user
+        return await client.admin.users.set(name, secret=secret, enabled=enabled)
 
     user = connection.run_with_client(work)
     output.result(user, f"{name}: changed; it is {_status_text(user)}")
@@ -119,7 +119,7 @@ def edit_user(
 @connection.with_client_options
 def attach(name: _UserName, policies: _PolicyNames) -> None:
     """Attach policies to a user."""
-    changed = connection.run_with_client(lambda client: client.policy_attach(name, policies))
+    changed = connection.run_with_client(lambda client: client.admin.users.attach(name, policies))
     output.result({"attached": changed}, f"{name}: attached {', '.join(changed) or 'nothing new'}")
 
 
@@ -127,7 +127,7 @@ def attach(name: _UserName, policies: _PolicyNames) -> None:
 @connection.with_client_options
 def detach(name: _UserName, policies: _PolicyNames) -> None:
     """Detach policies from a user."""
-    changed = connection.run_with_client(lambda client: client.policy_detach(name, policies))
+    changed = connection.run_with_client(lambda client: client.admin.users.detach(name, policies))
     output.result({"detached": changed}, f"{name}: detached {', '.join(changed) or 'nothing'}")
 
 
@@ -135,7 +135,7 @@ def detach(name: _UserName, policies: _PolicyNames) -> None:
 @connection.with_client_options
 def list_users() -> None:
     """List the users."""
-    users = connection.run_with_client(lambda client: client.user_list())
+    users = connection.run_with_client(lambda client: client.admin.users.list())
     rows = [(user.name, _status_text(user), " ".join(user.policies) or "none") for user in users]
     output.result(users, *output.align_columns([("NAME", "STATUS", "POLICIES"), *rows]))
 
@@ -144,7 +144,7 @@ def list_users() -> None:
 @connection.with_client_options
 def delete_user(name: _UserName) -> None:
     """Delete a user, and revoke its service accounts and sessions."""
-    connection.run_with_client(lambda client: client.user_delete(name))
+    connection.run_with_client(lambda client: client.admin.users.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
 
 
@@ -167,7 +167,9 @@ def create_account(
     document = None if policy is None else _read_document(policy)
     expires_s = parse_expiry(expires)
     account = connection.run_with_client(
-        lambda client: client.service_account_create(name, secret, parent=parent, policy=document, expires_s=expires_s)
+        lambda client: client.admin.service_accounts.create(
+            name, secret, parent=parent, policy=document, expires_s=expires_s
+        )
     )
     _report_creation("service account", account, None if chosen else secret)
 
@@ -192,7 +194,7 @@ def edit_account(
     if (secret, enabled, document) == (None, None, None):
         raise typer.BadParameter("specify --enable, --disable, --policy, --inherit, --secret-from or --secret-env")
     account = connection.run_with_client(
-        lambda client: client.service_account_update(name, secret=secret, policy=document, enabled=enabled)
+        lambda client: client.admin.service_accounts.set(name, secret=secret, policy=document, enabled=enabled)
     )
     output.result(account, f"{name}: changed; it is {_status_text(account)}")
 
@@ -203,7 +205,7 @@ def list_accounts(
     parent: Annotated[str | None, typer.Argument(metavar="[PARENT]", help="List only those of this parent.")] = None,
 ) -> None:
     """List the service accounts, with their current permissions."""
-    accounts = connection.run_with_client(lambda client: client.service_account_list(parent))
+    accounts = connection.run_with_client(lambda client: client.admin.service_accounts.list(parent))
     rows = [
         (one.name, one.parent, _status_text(one), output.utc_date(one.expires_ms), _grants_text(one))
         for one in accounts
@@ -215,7 +217,7 @@ def list_accounts(
 @connection.with_client_options
 def delete_account(name: _AccountName) -> None:
     """Revoke a service account."""
-    connection.run_with_client(lambda client: client.service_account_delete(name))
+    connection.run_with_client(lambda client: client.admin.service_accounts.delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
 
 

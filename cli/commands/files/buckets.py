@@ -64,7 +64,7 @@ def create(
 ) -> None:
     """Create a private bucket. `raftfs bucket set` changes its other settings."""
     settings: dict[str, Any] = {"versioning": "Enabled"} if versioning else {}
-    bucket = connection.run_with_client(lambda client: client.create_bucket(name, object_lock=object_lock, **settings))
+    bucket = connection.run_with_client(lambda client: client.buckets.create(name, object_lock=object_lock, **settings))
     output.result(bucket, f"created bucket {bucket.name}")
     _note_missing_policy(bucket)
 
@@ -73,7 +73,7 @@ def create(
 @connection.with_client_options
 def list_buckets() -> None:
     """List the buckets with their usage and main settings."""
-    found = connection.run_with_client(lambda client: client.buckets())
+    found = connection.run_with_client(lambda client: client.buckets.list())
     rows = [
         (
             one.name,
@@ -94,7 +94,7 @@ def list_buckets() -> None:
 @connection.with_client_options
 def show(name: _Name) -> None:
     """Show the settings and usage of a bucket. With --json, this includes the text of its policy."""
-    bucket = connection.run_with_client(lambda client: client.bucket(name))
+    bucket = connection.run_with_client(lambda client: client.buckets.show(name))
     output.result(bucket, *describe_bucket(bucket))
 
 
@@ -278,7 +278,7 @@ def _parse_quota(files: str | None, size: str | None) -> dict[str, int | None]:
 
 async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> Bucket:
     """The changes are not atomic, so an error names those that were made before it."""
-    present = await client.bucket(name)
+    present = await client.buckets.show(name)
     if changes.public and changes.settings.get("ownership", present.ownership) == "BucketOwnerEnforced":
         raise Conflict("the ownership BucketOwnerEnforced disables ACLs: use --policy, or change --ownership")
     done = []
@@ -290,7 +290,7 @@ async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> B
             error.detail += f"; already changed: {', '.join(done)}"
             error.outcome = None
         raise
-    return await client.bucket(name)
+    return await client.buckets.show(name)
 
 
 async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) -> AsyncIterator[str]:
@@ -298,35 +298,35 @@ async def _run_steps(client: AsyncClient, present: Bucket, changes: _Changes) ->
     name = present.name
     path = f"/{name}"
     if changes.public is False or changes.policy == "":
-        await client.set_bucket_policy(name, None)
+        await client.buckets.set_policy(name, None)
         yield "policy"
     if changes.public is False and present.public:
         with suppress(NotFound):  # a share of / covers the bucket
-            await client.unshare(public_share_name(path))
+            await client.shares.delete(public_share_name(path))
         yield "ACL"
     if changes.tags:
         tags = {key: value for key, value in (present.tags or {}).items() if key not in changes.tags}
         tags |= {key: value for key, value in changes.tags.items() if value}
-        await client.set_bucket(name, if_match=present.revision, tags=tags or None, **changes.settings)
+        await client.buckets.set(name, if_match=present.revision, tags=tags or None, **changes.settings)
         yield ", ".join(["tags", *changes.settings])
     elif changes.settings:
-        await client.set_bucket(name, **changes.settings)
+        await client.buckets.set(name, **changes.settings)
         yield ", ".join(changes.settings)
     if changes.object_lock and present.object_lock is None:
-        await client.set_object_lock_config(path)
+        await client.admin.retention.enable(path)
         yield "object lock"
     if changes.history:  # after versioning, which resets it
         await change_limits(client, path, changes.history)
         yield "history policy"
     if changes.quota:
         quota = {"files_max": present.quota.files_max, "bytes_max": present.quota.bytes_max, **changes.quota}
-        await client.set_quota(path, files_max=quota["files_max"], bytes_max=quota["bytes_max"])
+        await client.admin.quotas.set(path, files_max=quota["files_max"], bytes_max=quota["bytes_max"])
         yield "quota"
     if changes.policy:
-        await client.set_bucket_policy(name, changes.policy)
+        await client.buckets.set_policy(name, changes.policy)
         yield "policy"
     if changes.public:
-        await client.share(path, public=True)
+        await client.shares.create(path, public=True)
         yield "ACL"
 
 
@@ -352,10 +352,10 @@ def delete(
     """
     confirmation = Confirmation(yes=yes)
     if force and confirmation.is_interactive:
-        usage = connection.run_with_client(lambda client: client.bucket(name)).quota
+        usage = connection.run_with_client(lambda client: client.buckets.show(name)).quota
         if usage.files or usage.kept_files:
             contents = f"{plural(usage.files, 'file')} and {plural(usage.kept_files, 'kept version')}"
             confirmation.warn(f"this deletes {name} with {contents}")
     confirmation.ask_if_warned()
-    connection.run_with_client(lambda client: client.delete_bucket(name, force=force))
+    connection.run_with_client(lambda client: client.buckets.delete(name, force=force))
     output.result({"deleted": name}, f"deleted bucket {name}")

@@ -99,7 +99,7 @@ def quota(
     if all_:
         if (path, files, size) != ("/", None, None):
             raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
-        _print_quotas(connection.run_with_client(lambda client: client.quota_list()))
+        _print_quotas(connection.run_with_client(lambda client: client.admin.quotas.list()))
         return
     updates = {}
     if files is not None:
@@ -108,10 +108,12 @@ def quota(
         updates["bytes_max"] = _parse_quota_limit(size, parse_size)
 
     async def change(client: AsyncClient) -> Quota:
-        found = await client.quota(path)
+        found = await client.admin.quotas.show(path)
         if not updates:
             return found
-        return await client.set_quota(path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **updates})
+        return await client.admin.quotas.set(
+            path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **updates}
+        )
 
     found = connection.run_with_client(change)
     rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]

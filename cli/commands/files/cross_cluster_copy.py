@@ -32,7 +32,7 @@ async def copy_between_clusters(
 
     for entry, (_, target) in zip(entries, plan, strict=True):
         if entry.type == "directory":
-            await origin.sync_copy(entry.path, target, to=destination, revision=revision)
+            await origin.sync.copy(entry.path, target, to=destination, revision=revision)
             yield await destination.stat(target)
         else:
             yield await destination.write(

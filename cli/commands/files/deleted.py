@@ -18,7 +18,7 @@ def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: boo
     async def show(client: AsyncClient) -> None:
         as_json, before, revision, is_first = output.JsonListPrinter() if output.is_json_mode() else None, None, 0, True
         while True:
-            page = await client.removed(path, limit=PAGE_ENTRIES_MAX, before=before)
+            page = await client.trash.list(path, limit=PAGE_ENTRIES_MAX, before=before)
             found = [one for one in page.versions if glob is None or fnmatchcase(one.name, glob)]
             before, revision = page.next, page.revision
             if as_json:

@@ -117,7 +117,7 @@ async def _diff_files_and_return_equal(
     if program is None:
         raise ConfigError("comparing files requires the diff program: install diffutils")
     if same_file and revision is None:
-        versions = (await client.history(old.path, limit=2)).versions
+        versions = (await client.history.list(old.path, limit=2)).versions
         if len(versions) < 2:
             raise NotFound(f"{old.path} has no previous version in the history")
         revision = versions[1].at
@@ -151,12 +151,12 @@ async def _diff_trees_and_return_equal(client: AsyncClient, old: SyncSide, new: 
     skipped = SkippedFileReporter("compared")
     found: SyncSummary
     if new.local is not None:
-        found = await client.sync_put(new.local, old.path, on_error=skipped.add, **how)
+        found = await client.sync.put(new.local, old.path, on_error=skipped.add, **how)
     elif old.local is not None:  # also a dry-run upload, because that reports the local files that cannot be compared
-        back = await client.sync_put(old.local, new.path, on_error=skipped.add, **how)
+        back = await client.sync.put(old.local, new.path, on_error=skipped.add, **how)
         found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
     else:
-        found = await client.sync_copy(new.path, old.path, **how)
+        found = await client.sync.copy(new.path, old.path, **how)
     return _print_diff_and_return_equal(found, skipped.entries) and not skipped.entries
 
 

@@ -50,7 +50,7 @@ def list_versions(path: _Path, limit: _Limit = 100, before: _Before = None, at: 
     async def fetch_versions(client: AsyncClient) -> VersionList:
         revision = await revisions.resolve_revision(client, None, at)
         end = before if revision is None else revision + 1
-        return await client.history(path, limit=limit, before=end)
+        return await client.history.list(path, limit=limit, before=end)
 
     found = connection.run_with_client(fetch_versions)
     if not found.versions and found.next is None and before is None:
@@ -79,7 +79,9 @@ def delete_version(
 
     async def forget(client: AsyncClient) -> Forgotten:
         exact = await revisions.resolve_version(client, path, revision)
-        return await client.forget(path, exact, as_replicator=as_replicator, bypass_governance=bypass_governance)
+        return await client.history.delete(
+            path, exact, as_replicator=as_replicator, bypass_governance=bypass_governance
+        )
 
     done = connection.run_with_client(forget)
     if not done.versions:
@@ -172,7 +174,7 @@ def undelete(
     async def restore(client: AsyncClient) -> Entry:
         chosen = await revisions.resolve_revision(client, revision, at)
         try:
-            return await client.undelete(path, target, revision=chosen, replace=replace, parents=True)
+            return await client.trash.restore(path, target, revision=chosen, replace=replace, parents=True)
         except Pruned:
             if chosen is None:
                 raise
@@ -218,7 +220,7 @@ def create(
 
     async def take(client: AsyncClient) -> SnapshotEntry:
         chosen = await revisions.resolve_revision(client, revision, at)
-        return await client.snapshot_create(name, revision=chosen, expires_s=expires_s, locked=locked)
+        return await client.snapshots.create(name, revision=chosen, expires_s=expires_s, locked=locked)
 
     _show_snapshots([connection.run_with_client(take)])
 
@@ -235,7 +237,7 @@ def _parse_lifetime(text: str, confirmation: Confirmation) -> float:
 @connection.with_client_options
 def list_() -> None:
     """List all snapshots with their revisions."""
-    _show_snapshots(connection.run_with_client(lambda client: client.snapshot_list()))
+    _show_snapshots(connection.run_with_client(lambda client: client.snapshots.list()))
 
 
 def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
@@ -255,7 +257,7 @@ def _flags_text(snapshot: SnapshotEntry) -> str:
 @connection.with_client_options
 def delete(name: Name) -> None:
     """Delete a snapshot. Versions that were kept only for this snapshot then expire under the history settings."""
-    connection.run_with_client(lambda client: client.snapshot_delete(name))
+    connection.run_with_client(lambda client: client.snapshots.delete(name))
     output.result({"deleted": name}, f"deleted snapshot {name}")
 
 

@@ -68,9 +68,9 @@ def confirm_lowering(path: str, given: HistoryLimits | None, *, yes: bool) -> No
 
 
 async def change_limits(client: AsyncClient, path: str, given: HistoryLimits) -> HistoryPolicyStatus:
-    policy = history_limits.with_limits((await client.history_policy(path)).policy, given)
+    policy = history_limits.with_limits((await client.admin.history_policies.show(path)).policy, given)
     notes = await find_policy_below_history(client, path, policy)
-    status = await client.set_history_policy(path, policy)
+    status = await client.admin.history_policies.set(path, policy)
     if not output.is_json_mode():
         for note in notes:
             output.say(f"note: {note}")
@@ -81,14 +81,14 @@ async def change_limits(client: AsyncClient, path: str, given: HistoryLimits) ->
 @connection.with_client_options
 def show(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the history policy that applies to a path, and the versions that are kept below it."""
-    _show(connection.run_with_client(lambda client: client.history_policy(path)))
+    _show(connection.run_with_client(lambda client: client.admin.history_policies.show(path)))
 
 
 @app.command("list")
 @connection.with_client_options
 def list_policies() -> None:
     """List all history policies, with the number and size of the versions that are kept."""
-    found = connection.run_with_client(lambda client: client.history_policies())
+    found = connection.run_with_client(lambda client: client.admin.history_policies.list())
     rows = [
         (one.path, describe_policy(one.policy), one.kept_files, output.human_bytes(one.kept_bytes), _remark(one))
         for one in found
@@ -104,12 +104,12 @@ def delete(path: _Directory, yes: Yes = False) -> None:
     This permanently deletes the versions that neither a policy above the directory nor the cluster's history retains.
     """
     path = _require_path(path)
-    present = connection.run_with_client(lambda client: client.history_policy(path))
+    present = connection.run_with_client(lambda client: client.admin.history_policies.show(path))
     if present.set_on != path:
         inherited = f", but inherits that of {present.set_on}" if present.set_on else ""
         raise NotFound(f"{path} has no history policy of its own{inherited}")
     confirm_lowering(path, None, yes=yes)
-    status = connection.run_with_client(lambda client: client.set_history_policy(path, None))
+    status = connection.run_with_client(lambda client: client.admin.history_policies.set(path, None))
     output.result(status, f"removed the history policy of {path}")
 
 
@@ -120,7 +120,7 @@ def _show(status: HistoryPolicyStatus) -> None:
     policy = describe_policy(status.policy)
     if status.set_on not in (None, status.path):
         policy += f", inherited from {status.set_on}"
-    settings = connection.run_with_client(lambda client: client.cluster_settings())
+    settings = connection.run_with_client(lambda client: client.admin.cluster.settings())
     rows = [
         ("path", f"{status.path} {_remark(status)}"),
         ("policy", policy),

@@ -119,7 +119,7 @@ async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
 @connection.with_client_options
 def list_() -> None:
     """List all leases with their fencing tokens and holders."""
-    found = connection.run_with_client(lambda client: client.lease_list())
+    found = connection.run_with_client(lambda client: client.leases.list())
     rows = [
         (one.name, one.token, one.holder, output.local_time(one.acquired_ms), output.local_time(one.expires_ms))
         for one in found
@@ -132,7 +132,7 @@ def list_() -> None:
 @connection.with_client_options
 def release(name: Name) -> None:
     """Forcibly release a lease. Further writes that its holder makes under the lease are rejected."""
-    connection.run_with_client(lambda client: client.lease_release(name))
+    connection.run_with_client(lambda client: client.leases.release(name))
     output.result({"released": name}, f"released {name}")
 
 

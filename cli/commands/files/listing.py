@@ -271,7 +271,7 @@ def du(
     async def show(client: AsyncClient) -> None:
         for path in await store_paths.expand_globs(client, measured or ["/"], **connection.read_option_kwargs()):
             if levels == 0 and not connection.read_option_kwargs() and await client.isdir(path):
-                usage, total = await client.quota(path), _DirectorySize(paths.normalize(path), 0)
+                usage, total = await client.admin.quotas.show(path), _DirectorySize(paths.normalize(path), 0)
                 total.files, total.bytes = usage.files, usage.bytes
                 emit([total])
                 continue

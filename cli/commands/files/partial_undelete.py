@@ -43,7 +43,7 @@ async def undelete_retained_entries(
 
     async def undelete_file(entry: Entry) -> None:
         with omissions.if_unreadable(entry.path):
-            await client.undelete(entry.path, destination(entry), revision=revision)
+            await client.trash.restore(entry.path, destination(entry), revision=revision)
 
     await create_directory(target, top.metadata)
     async for page in iter_pages(client, source, recursive=True, revision=revision, skip_pruned=True):

@@ -35,7 +35,7 @@ def restore(
 
     async def work(client: AsyncClient) -> RestoreSummary:
         chosen = await revisions.resolve_revision(client, revision, at)
-        return await client.restore(path, revision=chosen, dry_run=dry_run)
+        return await client.snapshots.restore(path, revision=chosen, dry_run=dry_run)
 
     done = connection.run_with_client(work)
     output.result(done, *_summary_lines(path, done, dry_run=dry_run))

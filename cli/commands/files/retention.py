@@ -55,7 +55,7 @@ def enable(directory: Directory) -> None:
     """
 
     async def ensure_enabled(client: AsyncClient) -> ObjectLockConfig:
-        return await client.object_lock_config(directory) or await client.set_object_lock_config(directory)
+        return await client.admin.retention.show(directory) or await client.admin.retention.enable(directory)
 
     _show_configs([connection.run_with_client(ensure_enabled)])
 
@@ -83,7 +83,7 @@ def default(
         _confirm_compliance(f"any new version in {path} for {_period_text(days, years)} after it is written")
     chosen = None if mode == "none" else mode
     _show_configs(
-        [connection.run_with_client(lambda client: client.set_object_lock_config(path, chosen, days=days, years=years))]
+        [connection.run_with_client(lambda client: client.admin.retention.enable(path, chosen, days=days, years=years))]
     )
 
 
@@ -131,7 +131,7 @@ def set_(
 
         async def retain(file: str) -> None:
             try:
-                await client.set_retention(
+                await client.admin.retention.set(
                     file, None if mode == "none" else mode, until_ms, revision=version,
                     bypass_governance=bypass_governance,
                 )  # fmt: skip
@@ -174,7 +174,7 @@ def release(path: File, revision: Revision = None) -> None:
 def _set_legal_hold(path: str, revision: StoreRevision | None, *, on: bool) -> None:
     async def apply(client: AsyncClient) -> None:
         version = None if revision is None else await revisions.resolve_version(client, path, revision)
-        await client.set_legal_hold(path, on, revision=version)
+        await client.admin.retention.hold(path, on, revision=version)
 
     connection.run_with_client(apply)
     done = "placed a legal hold on" if on else "removed the legal hold from"
@@ -190,7 +190,7 @@ def show(
 ) -> None:
     """List the directories with object lock, and their default retention."""
     if path is None:
-        _show_configs(connection.run_with_client(lambda client: client.object_lock_configs()))
+        _show_configs(connection.run_with_client(lambda client: client.admin.retention.show_all()))
     else:
         _show_configs([_fetch_config(path)])
 
@@ -201,10 +201,10 @@ def list_(path: Annotated[str, store_paths.path_argument(help="A file or directo
     """List the versions that have a retention or a legal hold, including those of deleted files."""
 
     async def fetch(client: AsyncClient) -> list[LockedVersion]:
-        page = await client.locked_versions(path)
+        page = await client.admin.retention.list(path)
         versions = page.versions
         while page.next is not None:
-            page = await client.locked_versions(path, cursor=page.next)
+            page = await client.admin.retention.list(path, cursor=page.next)
             versions += page.versions
         return versions
 
@@ -214,7 +214,7 @@ def list_(path: Annotated[str, store_paths.path_argument(help="A file or directo
 
 
 def _fetch_config(path: str) -> ObjectLockConfig:
-    found = connection.run_with_client(lambda client: client.object_lock_config(path))
+    found = connection.run_with_client(lambda client: client.admin.retention.show(path))
     if found is None:
         raise ObjectLockNotEnabled(f"object lock is not enabled for {paths.normalize(path)}")
     return found

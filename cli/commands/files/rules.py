@@ -79,7 +79,7 @@ def set_rule(
         smaller_than=_parse_size(smaller_than, "--smaller-than"),
     )  # fmt: skip
     if dry_run:
-        found = connection.run_with_client(lambda client: client.lifecycle_preview(path, [rule]))
+        found = connection.run_with_client(lambda client: client.admin.lifecycle.preview(path, [rule]))
         output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))
         return
     confirmation = Confirmation(yes=yes)
@@ -90,12 +90,12 @@ def set_rule(
 
     async def work(client: AsyncClient) -> Lifecycle:
         while True:
-            present = await client.lifecycle(path)
+            present = await client.admin.lifecycle.show(path)
             rules = {one.id: one for one in present.rules}
             _require_same_filter(rules.get(rule.id, rule), rule)
             rules[rule.id] = rule
             with suppress(PreconditionFailed):
-                return await client.set_lifecycle(path, list(rules.values()), if_version=present.version)
+                return await client.admin.lifecycle.set(path, list(rules.values()), if_version=present.version)
 
     changed = connection.run_with_client(work)
     output.result(changed, *_rule_table([changed]))
@@ -111,7 +111,9 @@ def list_rules(
 
     async def work(client: AsyncClient) -> tuple[list[Lifecycle], list[str]]:
         top = normalize(path)
-        found = [one for one in await client.lifecycle_list() if is_inside(one.path, top) or is_inside(top, one.path)]
+        found = [
+            one for one in await client.admin.lifecycle.list() if is_inside(one.path, top) or is_inside(top, one.path)
+        ]
         return found, [f"{one.path}: {await _status(client, one)}" for one in found]
 
     found, statuses = connection.run_with_client(work)
@@ -132,7 +134,7 @@ def enable_rules(
         enabled = await _set_enabled(client, path, ids, enabled=True)
         names_all = not ids or set(ids) == {one.id for one in enabled.rules}
         if enabled.paused and names_all:  # scripts for earlier releases run this command after a restore
-            return await client.resume_lifecycle(path)
+            return await client.admin.lifecycle.resume(path)
         return enabled
 
     changed = connection.run_with_client(work)
@@ -154,7 +156,7 @@ def disable_rules(
 
 async def _set_enabled(client: AsyncClient, path: str, ids: list[str] | None, *, enabled: bool) -> Lifecycle:
     while True:
-        present = await client.lifecycle(path)
+        present = await client.admin.lifecycle.show(path)
         known = {one.id for one in present.rules}
         if (unknown := sorted(set(ids or ()) - known)) or not known:
             what = f"lifecycle rule {unknown[0]!r}" if unknown else "lifecycle rules"
@@ -163,7 +165,7 @@ async def _set_enabled(client: AsyncClient, path: str, ids: list[str] | None, *,
             if rule.id in (ids or known):
                 rule.enabled = enabled
         with suppress(PreconditionFailed):
-            return await client.set_lifecycle(path, present.rules, if_version=present.version)
+            return await client.admin.lifecycle.set(path, present.rules, if_version=present.version)
 
 
 @app.command("pause")
@@ -177,7 +179,7 @@ def pause_rules(path: _Subtree = "/") -> None:
     async def work(client: AsyncClient) -> list[str]:
         found = [one.path for one in await _rules_below(client, path) if not one.paused]
         for directory in found:
-            await client.pause_lifecycle(directory)
+            await client.admin.lifecycle.pause(directory)
         return found
 
     paused = connection.run_with_client(work)
@@ -199,10 +201,10 @@ def resume_rules(path: _Subtree = "/", dry_run: _DryRun = False) -> None:
             if not one.paused:
                 continue
             if dry_run:
-                due = await client.lifecycle_preview(one.path, one.rules)
+                due = await client.admin.lifecycle.preview(one.path, one.rules)
                 lines[one.path] = f"The rules of {one.path} would now delete {_amounts(due)}"
             else:
-                await client.resume_lifecycle(one.path)
+                await client.admin.lifecycle.resume(one.path)
                 lines[one.path] = f"Resumed the rules of {one.path}"
         return lines
 
@@ -217,7 +219,7 @@ async def _rules_below(client: AsyncClient, path: str) -> list[Lifecycle]:
     if not path:  # an unset shell variable must not select all rules
         raise InvalidRequest("the path must not be empty; for all rules, use / or omit it")
     top = (await client.stat(path)).path  # a mistyped path must not look like a directory without rules
-    return [one for one in await client.lifecycle_list() if is_inside(one.path, top)]
+    return [one for one in await client.admin.lifecycle.list() if is_inside(one.path, top)]
 
 
 @app.command("delete")
@@ -234,7 +236,7 @@ def remove_rule(
 
     async def work(client: AsyncClient) -> list[str]:
         while True:
-            present = await client.lifecycle(path)
+            present = await client.admin.lifecycle.show(path)
             ids = [one.id for one in present.rules if id_ in (None, one.id)]
             if not ids:
                 what = "lifecycle rules" if id_ is None else f"lifecycle rule {id_!r}"
@@ -242,7 +244,7 @@ def remove_rule(
             with suppress(PreconditionFailed):
                 if not dry_run:
                     others = [one for one in present.rules if one.id not in ids]
-                    await client.set_lifecycle(path, others, if_version=present.version)
+                    await client.admin.lifecycle.set(path, others, if_version=present.version)
                 return ids
 
     ids = connection.run_with_client(work)
@@ -328,6 +330,6 @@ async def _status(client: AsyncClient, lifecycle: Lifecycle) -> str:
         return text
     text += f"; OVERDUE by {timedelta(seconds=lifecycle.overdue_s)}"
     with suppress(RaftfsError):  # for example, if there is no leader
-        due = await client.lifecycle_preview(lifecycle.path, lifecycle.rules, pages_max=_OVERDUE_PAGES_MAX)
+        due = await client.admin.lifecycle.preview(lifecycle.path, lifecycle.rules, pages_max=_OVERDUE_PAGES_MAX)
         text += f", with {'' if due.next is None else 'at least '}{_amounts(due)} to delete"
     return f"{text}. Run `raftfs doctor`"

@@ -67,7 +67,7 @@ def create(
     secret = _read_password() if password else None
 
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
-        return await client._create_share(path, expires_s, secret, public, not no_listing)
+        return await client.shares._create_share(path, expires_s, secret, public, not no_listing)
 
     link, entry = connection.run_with_client(work)
     output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
@@ -78,7 +78,7 @@ def create(
 @connection.with_client_options
 def list_shares() -> None:
     """List the shares that you have permission to delete."""
-    _print_shares(connection.run_with_client(lambda client: client.shares()))
+    _print_shares(connection.run_with_client(lambda client: client.shares.list()))
 
 
 @app.command()
@@ -91,7 +91,7 @@ def delete(
     """Revoke a share link or a public path. The files stay."""
     if not share.startswith(("http://", "https://")):  # a link; a share's name has no colon
         share = store_paths.to_store_path(share)
-    connection.run_with_client(lambda client: client.unshare(share))
+    connection.run_with_client(lambda client: client.shares.delete(share))
     output.result({"revoked": share}, f"{share}: revoked")
     if share.startswith("/"):
         _warn_if_still_public(share)
@@ -137,7 +137,7 @@ def without_verb(
 def _warn_if_still_public(path: str) -> None:
     """Name a public share above or below the path, which the command does not touch."""
     path = paths.normalize(path)
-    for one in connection.run_with_client(lambda client: client.shares()):
+    for one in connection.run_with_client(lambda client: client.shares.list()):
         if one.type == "public" and (paths.is_inside(path, one.path) or paths.is_inside(one.path, path)):
             output.say(
                 f"raftfs: the public share of {one.path} remains; end it with "
@@ -167,7 +167,7 @@ async def _revoke_acls(top: str, client: AsyncClient) -> int:
 
     async def make_private(path: str) -> None:
         with suppress(NotFound):  # it was deleted or moved since, so it is no longer public
-            await client.set_public(path, False)
+            await client.shares.set_public(path, False)
 
     await for_each(public, make_private, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     return len(public)

@@ -202,7 +202,7 @@ def _sync_two_way(
 
     async def run_sync(client: AsyncClient) -> BothSummary:
         async with _client_for_side(client, remote, other_token, only_store=True) as store:
-            return await store.sync_both(root, remote.path, progress=meter.add_transfer(), on_error=skipped.add, **how)
+            return await store.sync.both(root, remote.path, progress=meter.add_transfer(), on_error=skipped.add, **how)
 
     with open_progress_meter("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
         done = connection.run_with_client(run_sync)
@@ -253,7 +253,7 @@ def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
 
 
 def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
-    """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync_put``."""
+    """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync.put``."""
     from raftfs.client.local.filters import parse_pattern_file
 
     patterns: list[str] = []
@@ -303,12 +303,12 @@ async def _sync_one_way(
         _client_for_side(client, target, other_token, only_store=not is_store_to_store) as destination,
     ):
         if source.local is not None:
-            return await destination.sync_put(source.local, target.path, **how)
+            return await destination.sync.put(source.local, target.path, **how)
         if at is not None:
             how = how | {"revision": await revisions.resolve_revision(origin, None, at)}
         if target.local is not None:
-            return await origin.sync_get(source.path, target.local, **how)
-        return await origin.sync_copy(source.path, target.path, to=destination, **how)
+            return await origin.sync.get(source.path, target.local, **how)
+        return await origin.sync.copy(source.path, target.path, to=destination, **how)
 
 
 def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:

@@ -110,7 +110,7 @@ async def _find_deleted_files(top: str, client: AsyncClient) -> dict[str, StoreR
 async def _iter_trash(client: AsyncClient, top: str) -> AsyncIterator[Version]:
     before = None
     while True:
-        page = await client.removed(top, limit=limits.PAGE_ENTRIES_MAX, before=before)
+        page = await client.trash.list(top, limit=limits.PAGE_ENTRIES_MAX, before=before)
         for deleted in page.versions:
             yield deleted
         before = page.next
@@ -128,7 +128,7 @@ async def _delete_permanently(files: dict[str, StoreRevision], client: AsyncClie
         try:
             for start in range(0, len(revisions), limits.TRANSACTION_OPERATIONS_MAX):
                 batch = revisions[start : start + limits.TRANSACTION_OPERATIONS_MAX]
-                forgotten = await client.forget(path, batch, if_absent=True)
+                forgotten = await client.history.delete(path, batch, if_absent=True)
                 if forgotten.detail:
                     done.retained[path] = forgotten.detail
         except PreconditionFailed:
@@ -149,7 +149,7 @@ async def _revisions_to_delete(client: AsyncClient, path: str, deleted_at: Store
     revisions: set[int] = set()
     before = None
     while True:
-        page = await client.history(path, limit=limits.PAGE_ENTRIES_MAX, before=before)
+        page = await client.history.list(path, limit=limits.PAGE_ENTRIES_MAX, before=before)
         for version in page.versions:
             if version.until is None or version.until > deleted_at:
                 return []

@@ -40,7 +40,7 @@ def changes(author: _Author, since: _Since, until: _Until = None) -> None:
     async def work(client: AsyncClient) -> list[WatchEvent]:
         first, last = await _resolve_range(client, since, until)
         events: list[WatchEvent] = []
-        while (page := await client.changes_by(author, since=first, until=last)).next is not None:
+        while (page := await client.history.changes(author, since=first, until=last)).next is not None:
             events += page.events
             last = page.next
         return events + page.events
@@ -73,7 +73,9 @@ def undo(
         raise typer.BadParameter("pass --yes to confirm the undo, or --dry-run to preview it")
     first, last = connection.run_with_client(lambda client: _resolve_range(client, since, until))
     if dry_run or not yes:
-        plan = connection.run_with_client(lambda client: client.undo(author, since=first, until=last, dry_run=True))
+        plan = connection.run_with_client(
+            lambda client: client.history.undo(author, since=first, until=last, dry_run=True)
+        )
         lines = [f"would {_PLANNED[one.result]} {_describe(one)}" for one in plan.changes if one.result in _PLANNED]
         if dry_run or not lines:
             return _report(plan, author, lines)
@@ -86,8 +88,10 @@ def undo(
         typer.confirm(f"This will {', '.join(actions)}. {continue_question()}", abort=True, err=True)
 
     async def work(client: AsyncClient) -> tuple[UndoResult, str]:
-        caller = await client.whoami()
-        return await client.undo(author, since=first, until=last), _author_id(caller.person or caller.name or "")
+        caller = await client.auth.whoami()
+        return await client.history.undo(author, since=first, until=last), _author_id(
+            caller.person or caller.name or ""
+        )
 
     done, caller = connection.run_with_client(work)
     counts = Counter(one.result for one in done.changes)

@@ -196,7 +196,7 @@ def add(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
     cluster = _open_cluster(dir)
     name = cluster.grow()
     with cluster.client() as client:
-        client.cluster_add(name, cluster.peer(name), cluster.node_urls[name])
+        client.admin.cluster.add(name, cluster.peer(name), cluster.node_urls[name])
     _print_result(cluster, f"{name}: running, pid {cluster.pid(name)}, added; it becomes a voter when it has caught up")
 
 

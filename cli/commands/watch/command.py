@@ -181,7 +181,7 @@ async def _start_position(
     if since is not None:
         return since
     if (stored := position.load()) is None:
-        position.advance(stored := await client.bookmark())
+        position.advance(stored := await client.history.bookmark())
     return stored
 
 

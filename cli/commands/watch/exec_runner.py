@@ -33,7 +33,7 @@ class SettledFileFinder:
         if change.change in ("removed", "metadata") or (change.change, change.type) == ("created", "directory"):
             return
         if event.revision > self._settled_revision:
-            self._settled_revision = (await self._client.bookmark(event.bookmark)).revision
+            self._settled_revision = (await self._client.history.bookmark(event.bookmark)).revision
             await asyncio.sleep(self._settle_s)
         author = _author_id(change)
         with suppress(NotFound, NotADirectory):

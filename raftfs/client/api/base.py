@@ -13,12 +13,12 @@ from raftfs.client.http.responses import Model, read_response, read_response_as_
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
-from raftfs.errors import UpgradeUnfinished
-from raftfs.models import ClusterStatus
+from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_names import EarlierAsyncNames
 from raftfs.net.headers import STORE_REVISIONS
 
 
-class BaseClientMixin(Configured):
+class BaseClientMixin(Configured, EarlierAsyncNames):
     _slice_headers: ClassVar[Mapping[str, str]] = {STORE_REVISIONS: "true"}  # of requests that may contain slices
 
     @cached_property
@@ -33,7 +33,8 @@ class BaseClientMixin(Configured):
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         await self._transport.aclose()
 
-    def let_go(self) -> None:
+    @earlier_name
+    def _let_go(self) -> None:
         """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
         owns the connections has stopped."""
         self._transport.close_from_finalizer()
@@ -48,13 +49,6 @@ class BaseClientMixin(Configured):
     async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
         await wait_for_callbacks()
         return await self._transport.send(request, partial(read_response_as_model, model))
-
-    async def _require_format_below(self, format: int, feature: str, timeout: float | None) -> None:
-        """After NoSuchRoute, make sure that the cluster lacks a feature. An older frontend does not know its routes
-        either, but the cluster behind it may use the feature."""
-        status = await self._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
-        if (status.format or 0) >= format:
-            raise UpgradeUnfinished(f"the frontend is too old to report {feature}: upgrade it") from None
 
     async def _send_delete(
         self,

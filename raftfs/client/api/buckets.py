@@ -1,20 +1,19 @@
-"""The ``AsyncClient`` methods for buckets and history policies."""
+"""``fs.buckets`` and ``fs.admin.history_policies``."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+import builtins
+from collections.abc import Mapping, Sequence
 from typing import TypedDict, Unpack
-from urllib.parse import quote
 
 from raftfs import buckets as stored
 from raftfs.buckets import ObjectOwnership, VersioningStatus
-from raftfs.client.api.base import BaseClientMixin
-from raftfs.client.http.encoding import quote_path
+from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.http.encoding import named_target, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.compatibility.formats import Since
-from raftfs.errors import InvalidRequest, NoSuchRoute, UpgradeUnfinished
+from raftfs.errors import InvalidRequest, UpgradeUnfinished
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.models.buckets import (
     Bucket,
@@ -33,6 +32,10 @@ from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision
 
+_UPGRADE_ADVICE = (
+    "managing buckets and history policies requires a newer release of raftfs on all members and frontends"
+)
+
 
 class BucketChanges(TypedDict, total=False):
     """The settings of a bucket as keyword arguments. None removes a setting."""
@@ -45,34 +48,13 @@ class BucketChanges(TypedDict, total=False):
     public_access_block: PublicAccessBlock | stored.PublicAccessBlock | None
 
 
-@contextmanager
-def _explaining_older_release() -> Iterator[None]:
-    try:
-        yield
-    except NoSuchRoute:
-        detail = "managing buckets and history policies requires a newer release of raftfs on all members and frontends"
-        raise UpgradeUnfinished(detail, outcome="not_applied") from None
+class Buckets(Namespace[C]):
+    """The top-level directories as S3 buckets, with their settings."""
 
+    _upgrade_advice = _UPGRADE_ADVICE
 
-class BucketMixin(BaseClientMixin):
-    async def bucket(self, name: str, *, timeout: float | None = None) -> Bucket:
-        """Return the settings and usage of a bucket, which is a top-level directory. Raises NotFound."""
-        with _explaining_older_release():
-            return await self._fetch_json(Request("GET", _bucket_url(name), timeout_s=timeout), Bucket)
-
-    async def buckets(self, *, timeout: float | None = None) -> list[Bucket]:
-        """Return the buckets that you have permission to read, sorted by name."""
-        found = list[Bucket]()
-        query = dict[str, str]()
-        while True:
-            with _explaining_older_release():
-                page = await self._fetch_json(Request("GET", "/v1/buckets", query=query, timeout_s=timeout), BucketList)
-            found += page.buckets
-            if page.next is None:
-                return found
-            query = {"cursor": page.next}
-
-    async def create_bucket(
+    @call(was="create_bucket")
+    async def create(
         self,
         name: str,
         *,
@@ -80,15 +62,32 @@ class BucketMixin(BaseClientMixin):
         timeout: float | None = None,
         **settings: Unpack[BucketChanges],
     ) -> Bucket:
-        """Atomically create a private bucket with the ``settings`` of ``set_bucket``. ``object_lock`` enables object
+        """Atomically create a private bucket with the ``settings`` of ``set``. ``object_lock`` enables object
         lock and versioning, and requires the admin role. Raises AlreadyExists, and InvalidRequest for a name that S3
         does not allow."""
         lock = ObjectLockConfigRequest() if object_lock else None
         body = build_model(BucketRequest, object_lock=lock, **settings)
-        with _explaining_older_release():
-            return await self._fetch_json(json_request("PUT", _bucket_url(name), body, timeout), Bucket)
+        return await self._write("PUT", _bucket_url(name), body, Bucket, timeout)
 
-    async def set_bucket(
+    @call(was="buckets")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[Bucket]:
+        """Return the buckets that you have permission to read, sorted by name."""
+        found = list[Bucket]()
+        cursor = None
+        while True:
+            page = await self._get("/v1/buckets", BucketList, timeout, cursor=cursor)
+            found += page.buckets
+            if page.next is None:
+                return found
+            cursor = page.next
+
+    @call(was="bucket")
+    async def show(self, name: str, *, timeout: float | None = None) -> Bucket:
+        """Return the settings and usage of a bucket, which is a top-level directory. Raises NotFound."""
+        return await self._get(_bucket_url(name), Bucket, timeout)
+
+    @call(was="set_bucket")
+    async def set(
         self,
         name: str,
         *,
@@ -105,64 +104,70 @@ class BucketMixin(BaseClientMixin):
         - ``public_access_block``: a ``PublicAccessBlock``.
         - ``if_match``: raise PreconditionFailed unless the bucket has this ``revision``.
 
-        The other properties of a bucket have their own calls: ``set_history_policy``, ``share`` with ``public=True``,
-        ``set_bucket_policy``, ``set_quota`` and ``set_object_lock_config``. Raises NotFound, and ObjectLocked for
-        suspending versioning under object lock.
+        The other properties of a bucket have their own calls: ``admin.history_policies.set``, ``shares.create`` with
+        ``public=True``, ``set_policy``, ``admin.quotas.set`` and ``admin.retention.enable``. Raises NotFound, and
+        ObjectLocked for suspending versioning under object lock.
         """
         body = build_model(BucketPatch, if_match=if_match, **settings)
-        with _explaining_older_release():
-            return await self._fetch_json(json_request("PATCH", _bucket_url(name), body, timeout), Bucket)
+        return await self._write("PATCH", _bucket_url(name), body, Bucket, timeout)
 
-    async def delete_bucket(self, name: str, *, force: bool = False, timeout: float | None = None) -> None:
+    @call(was="delete_bucket")
+    async def delete(self, name: str, *, force: bool = False, timeout: float | None = None) -> None:
         """Delete a bucket, and end its public access. Raises DirectoryNotEmpty if it has files or versions, unless
-        ``force`` is set. ``undelete`` can restore it until the cluster's ``history_age_s`` has passed. Also raises
+        ``force`` is set. ``trash.restore`` can restore it until the cluster's ``history_age_s`` has passed. Also raises
         NotFound, ObjectLocked."""
-        with _explaining_older_release():
-            await self._send_delete(_bucket_url(name), timeout, query={"force": "true"} if force else None)
+        await self._delete(_bucket_url(name), timeout, query={"force": "true"} if force else None)
 
-    async def bucket_policy(self, bucket: str) -> str | None:
+    @call(was="bucket_policy")
+    async def show_policy(self, bucket: str) -> str | None:
         """Return the JSON text of a bucket's S3 policy, if it has one."""
-        try:
-            return (await self._fetch_json(Request("GET", _policy_url(bucket)), PolicyEntry)).document
-        except NoSuchRoute:
-            await self._require_format_below(Since.POLICIES, "bucket policies", None)
-            return None
+        found = await self._get_if_supported(
+            Since.POLICIES, "bucket policies", named_target("policies", bucket), PolicyEntry, None
+        )
+        return None if found is None else found.document
 
-    async def set_bucket_policy(self, bucket: str, document: str | None) -> None:
+    @call(was="set_bucket_policy")
+    async def set_policy(self, bucket: str, document: str | None) -> None:
         """Replace a bucket's S3 policy atomically; None deletes it. Raises NotFound, InvalidRequest."""
         if document is not None:
-            request = json_request("PUT", _policy_url(bucket), PolicyRequest(document=document), None)
-            await self._transport.send(request, read_response)
+            request = json_request("PUT", named_target("policies", bucket), PolicyRequest(document=document), None)
+            await self._client._transport.send(request, read_response)
             return
         try:
-            await self._send_delete(_policy_url(bucket), None)
-        except (NoSuchRoute, UpgradeUnfinished):
+            await self._delete(named_target("policies", bucket), None)
+        except UpgradeUnfinished:
             await self._require_format_below(Since.POLICIES, "bucket policies", None)
 
-    async def history_policy(self, path: StorePath, *, timeout: float | None = None) -> HistoryPolicyStatus:
+
+class HistoryPolicies(Namespace[C]):
+    """History policies, which set how long a directory keeps old versions."""
+
+    _upgrade_advice = _UPGRADE_ADVICE
+
+    @call(was="history_policy")
+    async def show(self, path: StorePath, *, timeout: float | None = None) -> HistoryPolicyStatus:
         """Return the history policy that applies to a path, which may be that of a directory above it, and the usage of
         the kept versions below the path. ``policy`` is None if only the cluster's history applies. Raises NotFound."""
-        request = Request("GET", _history_policy_url(path), timeout_s=timeout)
-        with _explaining_older_release():
-            return await self._fetch_json(request, HistoryPolicyStatus)
+        return await self._get(_history_policy_url(path), HistoryPolicyStatus, timeout)
 
-    async def history_policies(self, *, timeout: float | None = None) -> list[HistoryPolicyStatus]:
+    @call(was="history_policies")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[HistoryPolicyStatus]:
         """Return the history policies of all directories that you have permission to read, sorted by path."""
         found = list[HistoryPolicyStatus]()
         after = ""
         while True:
-            request = Request("GET", "/v1/history-policies", query={"after": after}, timeout_s=timeout)
-            try:
-                page = await self._fetch_json(request, HistoryPolicyList)
-            except NoSuchRoute:
-                await self._require_format_below(Since.KEPT_VERSIONS, "history policies", timeout)
+            page = await self._get_if_supported(
+                Since.KEPT_VERSIONS, "history policies", "/v1/history-policies", HistoryPolicyList, timeout, after=after
+            )
+            if page is None:
                 return []
             found += page.policies
             if page.next is None:
                 return found
             after = page.next
 
-    async def set_history_policy(
+    @call(was="set_history_policy")
+    async def set(
         self, path: StorePath, policy: HistoryPolicy | None, *, timeout: float | None = None
     ) -> HistoryPolicyStatus:
         """Set the history policy of a directory; None removes it. ``HistoryPolicy()`` keeps all versions. Requires the
@@ -176,8 +181,7 @@ class BucketMixin(BaseClientMixin):
             request = Request("DELETE", url, mutation=True, timeout_s=timeout, ok_statuses=frozenset({200}))
         else:
             request = json_request("PUT", url, policy, timeout)
-        with _explaining_older_release():
-            return await self._fetch_json(request, HistoryPolicyStatus)
+        return await self._fetch(request, HistoryPolicyStatus)
 
 
 def _bucket_url(name: str) -> str:
@@ -185,11 +189,7 @@ def _bucket_url(name: str) -> str:
     bare = name.strip("/")
     if bare in ("", ".", "..") or "/" in bare:
         raise InvalidRequest(f"{name!r} is not the name of a bucket: buckets are the top-level directories")
-    return f"/v1/buckets/{quote(bare, safe='')}"
-
-
-def _policy_url(bucket: str) -> str:
-    return f"/v1/policies/{quote(bucket, safe='')}"
+    return named_target("buckets", bare)
 
 
 def _history_policy_url(path: StorePath) -> str:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
+from raftfs.client.api.cluster import Cluster
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
@@ -70,7 +71,7 @@ async def upload_delta(
 async def _store_may_have_lost_chunks(client: StoreCalls) -> bool:
     """Return True if the store may reference chunks that no member has, as after a recovery. An upload repairs such a
     file only if it includes the unchanged chunks, so a delta upload must not be used then."""
-    members = (await client.cluster_status()).members
+    members = (await Cluster(client).status()).members
     return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 
 

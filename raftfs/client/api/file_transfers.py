@@ -23,6 +23,7 @@ from raftfs.client.http.private_uploads import discard_uploads
 from raftfs.client.http.upload_records import find_or_create_upload
 from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import Forbidden, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
@@ -103,7 +104,8 @@ class FileTransferMixin(StoreCalls):
         tally.add(name, 0, 1)
         return download.stop
 
-    async def send_files(
+    @earlier_name
+    async def _send_files(
         self, files: list[LocalFile], empty: list[str], report: ProgressCallback | None, concurrency: int, ack: Ack,
         on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: metadata_for_mode(found.st_mode), *,
         conditions: Mapping[str, Mapping[str, Any]] | None = None,
@@ -195,7 +197,8 @@ class FileTransferMixin(StoreCalls):
             tally.add(name, len(data), 1)
         return dict(zip(contents, results, strict=True))
 
-    async def fetch_files(
+    @earlier_name
+    async def _fetch_files(
         self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
         *, revision: StoreRevision | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,

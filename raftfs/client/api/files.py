@@ -29,6 +29,7 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
+from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
@@ -60,7 +61,8 @@ class FileOperationsMixin(ListingMixin):
         - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
           most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
         - ``revision``: read the file as it was at this revision.
-        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``; see ``revision_at``.
+        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``; see
+          ``history.revision_at``.
 
         Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
         DeadlineExceeded.
@@ -124,7 +126,7 @@ class FileOperationsMixin(ListingMixin):
           on a mount see the new content. This has no effect before data format 6.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
           Raises ObjectLockNotEnabled unless object lock is enabled for the path.
-        - ``public``: let anyone read the new version without a token; see ``set_public``.
+        - ``public``: let anyone read the new version without a token; see ``shares.set_public``.
         - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
 
         Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
@@ -435,14 +437,16 @@ class FileOperationsMixin(ListingMixin):
 
         return Opening(open_file)
 
-    async def open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:
+    @earlier_name
+    async def _open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:
         """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
         as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             return AsyncReader(self._transport, await pin_file_version(self._transport, path, query, None))
 
-    async def open_writer(
+    @earlier_name
+    async def _open_writer(
         self,
         path: StorePath,
         kind: Literal["w", "x", "a"] = "w",

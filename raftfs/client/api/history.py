@@ -1,44 +1,48 @@
-"""The ``AsyncClient`` methods for old versions, snapshots and quotas."""
+"""``fs.history``: old versions of files, positions in the history, and undoing an author's changes."""
 
 from __future__ import annotations
 
-import builtins
 import dataclasses
 from collections.abc import Iterable, Mapping
-from urllib.parse import quote
+from datetime import datetime
 
 from raftfs import limits, paths
-from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.stepwise_undelete import undelete_stepwise
+from raftfs.client.api.listing import send_page_request
+from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import adding_hints_to_errors, read_response
-from raftfs.client.time_parsing import Moment
-from raftfs.errors import ObjectLocked, QuotaExceeded, TooLarge
+from raftfs.client.time_parsing import Moment, to_past_datetime
+from raftfs.errors import (
+    Diverged,
+    NoSuchRoute,
+    ObjectLocked,
+    Pruned,
+    RaftfsError,
+    UpgradeUnfinished,
+)
 from raftfs.models import (
-    Entry,
+    Bookmark,
     ForgetRequest,
     Forgotten,
-    Quota,
-    QuotaList,
-    QuotaRequest,
     Removal,
-    SnapshotEntry,
-    SnapshotList,
-    SnapshotRequest,
-    UndeleteRequest,
     Version,
     VersionList,
     VersionTagsRequest,
 )
+from raftfs.models.undo import ChangeList, UndoneChange, UndoRequest, UndoResult
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
+_OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
 
-class HistoryMixin(FileOperationsMixin):
-    async def history(
+
+class History(Namespace[C]):
+    """Old versions of files, and positions in the history of the store."""
+
+    @call(was="history")
+    async def list(
         self,
         path: StorePath,
         *,
@@ -51,107 +55,19 @@ class HistoryMixin(FileOperationsMixin):
 
         Each page has up to ``limit`` versions. To get the following page, pass a page's ``next`` as ``before``.
         """
-        query = {"limit": str(limit)} | ({} if before is None else {"before": str(before)})
-        target = f"/v1/history{quote_path(path)}"
-        return await self._fetch_json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+        return await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, limit=limit, before=before)
 
-    async def find_version(
-        self, path: StorePath, version_id: str, *, timeout: float | None = None
-    ) -> Version | Removal | None:
+    @call(was="find_version")
+    async def show(self, path: StorePath, version_id: str, *, timeout: float | None = None) -> Version | Removal | None:
         """Return the version or delete marker of a file that has this S3 version ID, or None if there is none. To read
         a version, pass its ``at`` as the ``revision`` of ``read``."""
-        request = Request("GET", f"/v1/history{quote_path(path)}", query={"version_id": version_id}, timeout_s=timeout)
-        page = await self._fetch_json(request, VersionList)
+        page = await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, version_id=version_id)
         if page.versions:
             return page.versions[0]
         return next(iter(page.removals), None)
 
-    async def tag_version(
-        self, path: StorePath, version_id: str, tags: Mapping[str, str], *, timeout: float | None = None
-    ) -> None:
-        """Replace the S3 tags of a noncurrent version. Raises NotFound, and PreconditionFailed for the current version,
-        whose tags are its metadata key ``s3:tags``."""
-        body = build_model(VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags))
-        request = json_request("POST", "/v1/version-tags", body, timeout)
-        await self._transport.send(dataclasses.replace(request, ok_statuses=frozenset({204})), read_response)
-
-    async def removed(
-        self,
-        path: StorePath = "/",
-        *,
-        limit: int = limits.PAGE_ENTRIES_DEFAULT,
-        before: StoreRevision | None = None,
-        timeout: float | None = None,
-    ) -> VersionList:
-        """List the deleted files and directories below a directory (the trash), newest first. For each item in
-        ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``undelete``.
-
-        A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
-        was later created at its path; use ``history`` to find it. To get the following page, pass a page's ``next`` as
-        ``before``. A page can have fewer than ``limit`` entries, or none. Raises NotFound, NotADirectory.
-        """
-        query = {"removed": "true", "recursive": "true", "limit": str(limit)}
-        query |= {} if before is None else {"before": str(before)}
-        target = f"/v1/history{quote_path(path)}"
-        return await self._fetch_json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
-
-    async def undelete(
-        self,
-        path: StorePath,
-        target: StorePath | None = None,
-        *,
-        revision: StoreRevision | None = None,
-        at: Moment | None = None,
-        replace: bool = False,
-        parents: bool = False,
-        timeout: float | None = None,
-    ) -> Entry:
-        """Restore a deleted file, or a deleted directory with its contents, and return its entry. No file contents are
-        transferred.
-
-        - ``target``: the path to restore to. The default is the original path.
-        - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
-        - ``at``: restore ``path`` as it was at this time, as for ``read``.
-        - ``replace``: replace an existing ``target``.
-        - ``parents``: create missing parent directories of ``target``.
-
-        A directory whose history has millions of names is restored entry by entry beside ``target``, and then renamed.
-
-        Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
-        """
-        body = build_model(
-            UndeleteRequest,
-            source=paths.normalize(path),
-            target=None if target is None else paths.normalize(target),
-            revision=await self._resolve_revision(revision, at, timeout),
-            replace=replace,
-            parents=parents,
-        )
-        with adding_hints_to_errors(
-            no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
-        ):
-            try:
-                return await self._fetch_json(json_request("POST", "/v1/undelete", body, timeout), Entry)
-            except QuotaExceeded:
-                raise
-            except TooLarge:
-                if (found := await self._find_deleted_directory(body, timeout)) is None:
-                    raise
-            return await undelete_stepwise(self, self.undelete, body, found, timeout)
-
-    async def _find_deleted_directory(self, request: UndeleteRequest, timeout: float | None) -> StoreRevision | None:
-        """Return the revision as of which the request restores a directory; None if it restores none."""
-        revision = request.revision
-        if revision is None:
-            versions = (await self.history(request.source, timeout=timeout)).versions
-            current = {one.inode for one in versions if one.until is None}
-            revision = next((one.at for one in versions if one.removed or one.inode not in current), None)
-        if revision is None:
-            return None
-        found = await self.stat(request.source, revision=StoreRevision(revision), timeout=timeout)
-        return StoreRevision(revision) if found.type == "directory" else None
-
-    async def forget(
+    @call(was="forget")
+    async def delete(
         self,
         path: StorePath,
         revisions: int | Iterable[int] = (),
@@ -165,9 +81,9 @@ class HistoryMixin(FileOperationsMixin):
         timeout: float | None = None,
     ) -> Forgotten:
         """Permanently delete individual versions of a file, regardless of the history settings. Their data is erased
-        from all members within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
+        from all members within 20 minutes; ``admin.cluster.wait_erased`` waits for that. This cannot be undone.
 
-        - ``revisions``: the ``revision`` of each version, as returned by ``history``. Versions that no longer exist are
+        - ``revisions``: the ``revision`` of each version, as returned by ``list``. Versions that no longer exist are
           ignored.
         - ``version_ids``: further versions and delete markers, by their S3 version IDs. Unknown IDs are ignored.
         - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
@@ -196,74 +112,138 @@ class HistoryMixin(FileOperationsMixin):
         )
         claim = condition_headers(None, lease=lease)
         try:
-            return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
+            return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
         except ObjectLocked:
             if not bypass_governance:
                 raise
         # Sent only when needed: many S3 clients always ask for the bypass, which a cluster on format 4 rejects.
         body.bypass_governance = True
-        return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
+        return await self._fetch(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
 
-    async def snapshot_create(
+    @call(was="tag_version")
+    async def tag(
+        self, path: StorePath, version_id: str, tags: Mapping[str, str], *, timeout: float | None = None
+    ) -> None:
+        """Replace the S3 tags of a noncurrent version. Raises NotFound, and PreconditionFailed for the current version,
+        whose tags are its metadata key ``s3:tags``."""
+        body = build_model(VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags))
+        request = json_request("POST", "/v1/version-tags", body, timeout)
+        await self._send(dataclasses.replace(request, ok_statuses=frozenset({204})))
+
+    @call(was="changes_by")
+    async def changes(
         self,
-        name: str,
+        author: str,
         *,
-        revision: StoreRevision | None = None,
-        at: Moment | None = None,
-        expires_s: float | None = None,
-        locked: bool = False,
+        since: StoreRevision | Moment,
+        until: StoreRevision | Moment | None = None,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
-    ) -> SnapshotEntry:
-        """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
-        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
+    ) -> ChangeList:
+        """Return a page of the changes that a token or person has made, newest first. Requires ``admin:/``.
 
-        ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
-        revision exists, its expiry is updated. ``locked``: nobody can delete the snapshot or shorten its lifetime,
-        which can be at most 366 days. Raises AlreadyExists if the name is in use for a different revision, ObjectLocked
-        and Pruned.
+        - ``author``: a token's name, or the ``id`` of any ``Author``. A person can also be given as ``PROVIDER:SUB``.
+        - ``since``, ``until``: revisions, or times as for ``revision_at``. The default for ``until`` is now.
+
+        To get the following page, pass a page's ``next`` as ``until``, and its ``since`` as ``since``. A page can be
+        empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``,
+        and NotFound if the author is unknown.
         """
-        resolved = await self._resolve_revision(revision, at, timeout)
-        body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s, locked=locked or None)
-        return await self._fetch_json(json_request("POST", "/v1/snapshots", body, timeout), SnapshotEntry)
+        first = await self._first_revision(since, timeout)
+        last = None if until is None else await self._revision_of(until, timeout)
+        query = {"author": author, "since": first, "limit": limit, "until": last}
+        with advising_upgrade(_OLD_RELEASE):
+            return await self._get("/v1/changes", ChangeList, timeout, **query)
 
-    async def snapshot_list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
-        """Return all snapshots, sorted by name."""
-        return (await self._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
+    @call(was="undo")
+    async def undo(
+        self,
+        author: str,
+        *,
+        since: StoreRevision | Moment,
+        until: StoreRevision | Moment | None = None,
+        dry_run: bool = False,
+        timeout: float | None = None,
+    ) -> UndoResult:
+        """Undo the changes that ``changes`` lists, except at paths that someone else has changed afterwards. With
+        ``dry_run``, only report what would be done. Requires ``admin:/``. ``timeout`` applies to each request.
 
-    async def snapshot_delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound, and
-        ObjectLocked for a locked snapshot."""
-        await self._send_delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
-
-    async def quota(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:
-        """Return the number of files and bytes below a directory, and its quota limits (None means unlimited). The time
-        this takes does not depend on the size of the directory. Raises NotFound, NotADirectory."""
-        return await self._fetch_json(Request("GET", f"/v1/quotas{quote_path(path)}", timeout_s=timeout), Quota)
-
-    async def quota_list(self, *, timeout: float | None = None) -> builtins.list[Quota]:
-        """Return all directory quotas that you have permission to read, sorted by path. ``timeout`` applies to each
-        page of results."""
-        quotas, after = list[Quota](), ""
+        The undo is not atomic. After an error, call it again with the same ``since`` to resume. Check the ``result`` of
+        each of the returned ``changes``: a path that cannot be undone does not stop the others.
+        """
+        body = build_model(
+            UndoRequest, author=author, since=await self._first_revision(since, timeout), dry_run=dry_run,
+            until=None if until is None else await self._revision_of(until, timeout),
+        )  # fmt: skip
+        changes: dict[tuple[str, ...], UndoneChange] = {}
         while True:
-            query = {"after": after, "limit": str(limits.PAGE_ENTRIES_DEFAULT)}
-            page = await self._fetch_json(Request("GET", "/v1/quotas", query=query, timeout_s=timeout), QuotaList)
-            quotas += page.quotas
+            try:
+                page = await self._write("POST", "/v1/undo", body, UndoResult, timeout)
+            except NoSuchRoute:
+                raise UpgradeUnfinished(_OLD_RELEASE, outcome="not_applied") from None
+            except RaftfsError as error:
+                if not dry_run and (body.cursor is not None or error.outcome != "not_applied"):
+                    error.outcome = "unknown"
+                    error.detail += f". The undo may be partly done: repeat it, since revision {body.since}"
+                raise
+            changes |= {_identify(one): one for one in page.changes}
             if page.next is None:
-                return quotas
-            after = page.next
+                return page.model_copy(update={"changes": [*changes.values()]})
+            body.cursor = page.next
 
-    async def set_quota(
-        self,
-        path: StorePath,
-        *,
-        files_max: int | None = None,
-        bytes_max: int | None = None,
-        timeout: float | None = None,
-    ) -> Quota:
-        """Limit the number of files below a directory and their total size. None removes a limit.
+    @call(was="revision_at")
+    async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
+        """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
+        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
 
-        Any later change that would exceed a limit raises QuotaExceeded; existing files are not affected. Raises
-        NotFound, NotADirectory.
+        Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
+        longer reaches back that far.
         """
-        body = build_model(QuotaRequest, files_max=files_max, bytes_max=bytes_max)
-        return await self._fetch_json(json_request("PUT", f"/v1/quotas{quote_path(path)}", body, timeout), Quota)
+        time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
+        query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
+        request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
+        return (await send_page_request(self._client._fetch_listing, request, skip_pruned=True)).revision
+
+    @call(was="bookmark")
+    async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
+        """Return a bookmark, which identifies the current position in the store's history.
+
+        A program that caches the state of the store should save a bookmark with that state, and pass it as ``after``
+        before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's history,
+        because the store was recovered or restored to an earlier state or is a different store. A bookmark without a
+        ``timeline`` detects this only while the store's revision is lower than the bookmark's.
+        """
+        try:
+            return await self._get("/v1/bookmark", Bookmark, timeout, **since_query_params(after))
+        except NoSuchRoute:
+            if after is not None and after.timeline is not None:
+                raise UpgradeUnfinished(
+                    "this server runs an older release, which cannot verify a bookmark (a saved position in the "
+                    "history); upgrade all nodes and frontends"
+                ) from None
+        revision = await self._client.revision(timeout=timeout)
+        if after is not None and after.revision > revision:
+            raise Diverged.at(after.revision, revision)
+        return Bookmark(revision=revision)
+
+    async def _first_revision(self, since: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
+        """A promoted or restored cluster has no revision for a time before it got its files, but has all its changes
+        since then. The server rejects revision 0 if it no longer has them."""
+        try:
+            return await self._revision_of(since, timeout)
+        except Pruned:
+            return StoreRevision(0)
+
+    async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
+        return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)
+
+
+def _identify(change: UndoneChange) -> tuple[str, ...]:
+    """Several streaks of changes can report the same path, but each thing that was skipped needs its own line."""
+    return change.path, change.result, change.detail if change.result == "skipped" else ""
+
+
+def since_query_params(since: StoreRevision | Bookmark | None) -> dict[str, str]:
+    if not isinstance(since, Bookmark):
+        return {} if since is None else {"since": str(since)}
+    return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})

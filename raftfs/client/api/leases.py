@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import math
 import os
 import socket
@@ -14,8 +15,8 @@ from urllib.parse import quote
 
 from raftfs import limits, paths
 from raftfs.client.api.base import BaseClientMixin
+from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.encoding import quote_path
-from raftfs.client.http.request import Request, json_request
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import build_model
@@ -77,7 +78,12 @@ class LeaseMixin(BaseClientMixin):
         """
         return AsyncLease(self, name, ttl_s, holder, timeout)
 
-    async def lease_acquire(
+
+class Leases(Namespace[C]):
+    """Single requests for leases. ``lease`` combines them, and renews the lease in the background."""
+
+    @call(was="lease_acquire")
+    async def acquire(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
     ) -> LeaseEntry:  # fmt: skip
@@ -85,25 +91,28 @@ class LeaseMixin(BaseClientMixin):
         for ``lease``. Raises LeaseHeld, Forbidden."""
         holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
         body = build_model(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
-        return await self._fetch_json(json_request("POST", "/v1/leases", body, timeout), LeaseEntry)
+        return await self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
 
-    async def lease_renew(
+    @call(was="lease_renew")
+    async def renew(
         self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
     ) -> LeaseEntry:
         """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
-        ``lease_acquire``. Raises LeaseLost."""
+        ``acquire``. Raises LeaseLost."""
         body = build_model(LeaseRenewal, token=token, ttl_s=ttl_s)
-        return await self._fetch_json(json_request("PATCH", f"/v1/leases{quote_path(name)}", body, timeout), LeaseEntry)
+        return await self._write("PATCH", f"/v1/leases{quote_path(name)}", body, LeaseEntry, timeout)
 
-    async def lease_release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
+    @call(was="lease_release")
+    async def release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
         """Release a lease. Without ``token``, the lease is revoked no matter which client holds it. Raises LeaseLost,
         and NotFound if the lease is not held."""
         query = {} if token is None else {"token": str(token)}
-        await self._send_delete(f"/v1/leases{quote_path(name)}", timeout, query=query)
+        await self._delete(f"/v1/leases{quote_path(name)}", timeout, query=query)
 
-    async def lease_list(self, *, timeout: float | None = None) -> list[LeaseEntry]:
+    @call(was="lease_list")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[LeaseEntry]:
         """Return all currently held leases, sorted by name."""
-        return (await self._fetch_json(Request("GET", "/v1/leases", timeout_s=timeout), LeaseList)).leases
+        return (await self._get("/v1/leases", LeaseList, timeout)).leases
 
 
 class AsyncLease(HeldLease):
@@ -122,12 +131,12 @@ class AsyncLease(HeldLease):
             # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
             sent_s = time.monotonic()
             try:
-                entry = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
+                entry = await Leases(self._calls).acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
                 if time.monotonic() < sent_s + self._ttl_s:
                     break
                 # After slow retries the lease may have expired. Release it, or it would block the next attempt.
                 with suppress(RaftfsError):
-                    await self._calls.lease_release(self.name, entry.token)
+                    await Leases(self._calls).release(self.name, entry.token)
                 if time.monotonic() >= deadline_s:
                     raise LeaseHeld(f"the lease {self.name} expired before the server responded")
             except LeaseHeld:
@@ -144,7 +153,7 @@ class AsyncLease(HeldLease):
             await asyncio.sleep(self._ttl_s / _RENEWALS_PER_TTL)
             sent_s = time.monotonic()
             try:
-                await self._calls.lease_renew(
+                await Leases(self._calls).renew(
                     self.name, self.token, ttl_s=self._ttl_s, timeout=max(0.01, self._expires_s - sent_s)
                 )
             except LeaseLost:
@@ -171,7 +180,7 @@ class AsyncLease(HeldLease):
         self._lost = True
         try:
             if not lost:
-                await self._calls.lease_release(
+                await Leases(self._calls).release(
                     self.name, self.token, timeout=max(0.01, self._expires_s - time.monotonic())
                 )
         except LeaseLost:

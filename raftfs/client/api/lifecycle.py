@@ -1,19 +1,16 @@
-"""The ``AsyncClient`` methods for lifecycle rules, which delete files and old versions by age."""
+"""``fs.admin.lifecycle``."""
 
 from __future__ import annotations
 
+import builtins
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
-
-from pydantic import BaseModel
 
 from raftfs import limits
-from raftfs.client.api.base import BaseClientMixin
+from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.encoding import quote_path
-from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.request import json_request
 from raftfs.compatibility.formats import Since
-from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 from raftfs.models.lifecycle import (
     Lifecycle,
     LifecycleList,
@@ -26,35 +23,36 @@ from raftfs.models.lifecycle import (
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath, normalize
 
-_Model = TypeVar("_Model", bound=BaseModel)
 
+class LifecycleRules(Namespace[C]):
+    """Lifecycle rules, which delete files and old versions by age."""
 
-class LifecycleMixin(BaseClientMixin):
-    async def lifecycle(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
+    _upgrade_advice = "lifecycle rules need raftfs 0.2.0 or later: upgrade all nodes"
+
+    @call(was="lifecycle")
+    async def show(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Return the lifecycle rules that are set on a directory, and their status. Rules of the directories above it
         apply, too. Raises NotFound, NotADirectory."""
-        try:
-            return await self._fetch_json(Request("GET", _url(path), timeout_s=timeout), Lifecycle)
-        except NoSuchRoute:
-            await self._require_format_below(Since.LIFECYCLE, "lifecycle rules", timeout)
-            return Lifecycle(path=normalize(path), version=0, rules=[])
+        found = await self._get_if_supported(Since.LIFECYCLE, "lifecycle rules", _url(path), Lifecycle, timeout)
+        return found or Lifecycle(path=normalize(path), version=0, rules=[])
 
-    async def lifecycle_list(self, *, timeout: float | None = None) -> list[Lifecycle]:
+    @call(was="lifecycle_list")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[Lifecycle]:
         """Return the rules and status of all directories that you have permission to read, sorted by path."""
         found, after = list[Lifecycle](), ""
         while True:
-            request = Request("GET", "/v1/lifecycle", query={"after": after}, timeout_s=timeout)
-            try:
-                page = await self._fetch_json(request, LifecycleList)
-            except NoSuchRoute:
-                await self._require_format_below(Since.LIFECYCLE, "lifecycle rules", timeout)
+            page = await self._get_if_supported(
+                Since.LIFECYCLE, "lifecycle rules", "/v1/lifecycle", LifecycleList, timeout, after=after
+            )
+            if page is None:
                 return []
             found += page.directories
             if page.next is None:
                 return found
             after = page.next
 
-    async def set_lifecycle(
+    @call(was="set_lifecycle")
+    async def set(
         self, path: StorePath, rules: Sequence[LifecycleRule], *, if_version: int | None = None,
         timeout: float | None = None,
     ) -> Lifecycle:  # fmt: skip
@@ -65,21 +63,22 @@ class LifecycleMixin(BaseClientMixin):
         NotADirectory, and Forbidden if you do not have write permission on the directory.
         """
         body = build_model(LifecycleRequest, rules=list(rules), if_version=if_version)
-        return await self._send_rules(json_request("PUT", _url(path), body, timeout), Lifecycle)
+        return await self._write("PUT", _url(path), body, Lifecycle, timeout)
 
-    async def pause_lifecycle(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
-        """Keep the lifecycle rules of a directory from deleting anything until ``resume_lifecycle``. S3 clients still
+    @call(was="pause_lifecycle")
+    async def pause(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
+        """Keep the lifecycle rules of a directory from deleting anything until ``resume``. S3 clients still
         see them as they were set. Requires the admin role for the directory. Raises NotFound if it has no rules."""
-        request = json_request("PATCH", _url(path), LifecyclePatch(paused=True), timeout)
-        return await self._send_rules(request, Lifecycle)
+        return await self._write("PATCH", _url(path), LifecyclePatch(paused=True), Lifecycle, timeout)
 
-    async def resume_lifecycle(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
+    @call(was="resume_lifecycle")
+    async def resume(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
         """Let the paused lifecycle rules of a directory delete files again; a restore or an import pauses them.
         Requires the admin role for the directory. Raises NotFound if it has no rules."""
-        request = json_request("PATCH", _url(path), LifecyclePatch(paused=False), timeout)
-        return await self._send_rules(request, Lifecycle)
+        return await self._write("PATCH", _url(path), LifecyclePatch(paused=False), Lifecycle, timeout)
 
-    async def lifecycle_preview(
+    @call(was="lifecycle_preview")
+    async def preview(
         self, path: StorePath, rules: Sequence[LifecycleRule], *, pages_max: int | None = None,
         timeout: float | None = None,
     ) -> LifecyclePreview:  # fmt: skip
@@ -89,19 +88,13 @@ class LifecycleMixin(BaseClientMixin):
         while total.next is not None and pages != pages_max:
             body = build_model(LifecyclePreviewRequest, rules=list(rules), after=total.next)
             request = replace(json_request("POST", _url(path), body, timeout), mutation=False)
-            page, pages = await self._send_rules(request, LifecyclePreview), pages + 1
+            page, pages = await self._fetch(request, LifecyclePreview), pages + 1
             total = LifecyclePreview(
                 files=total.files + page.files, file_bytes=total.file_bytes + page.file_bytes,
                 versions=total.versions + page.versions, version_bytes=total.version_bytes + page.version_bytes,
                 examples=(total.examples + page.examples)[: limits.LIFECYCLE_EXAMPLES_MAX], next=page.next,
             )  # fmt: skip
         return total
-
-    async def _send_rules(self, request: Request, model: type[_Model]) -> _Model:
-        try:
-            return await self._fetch_json(request, model)
-        except NoSuchRoute:
-            raise UpgradeUnfinished("lifecycle rules need raftfs 0.2.0 or later: upgrade all nodes") from None
 
 
 def _url(path: StorePath) -> str:

@@ -8,7 +8,6 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftfs import limits, paths
@@ -17,7 +16,8 @@ from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
 from raftfs.client.signatures import flatten_batches
-from raftfs.client.time_parsing import Moment, to_past_datetime
+from raftfs.client.time_parsing import Moment
+from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 from raftfs.net.headers import WANTS_AUTHORS
@@ -38,18 +38,6 @@ class ListingMixin(BaseClientMixin):
         """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
 
-    async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
-        """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
-        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
-
-        Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
-        longer reaches back that far.
-        """
-        time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
-        query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
-        request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
-        return (await _send_page_request(self._fetch_listing, request, skip_pruned=True)).revision
-
     async def _fetch_listing(self, request: Request) -> EntryList:
         return await self._fetch_json(request, EntryList)
 
@@ -60,7 +48,7 @@ class ListingMixin(BaseClientMixin):
             return revision
         if revision is not None:
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
-        return await self.revision_at(at, timeout=timeout)
+        return await self.revision_at(at, timeout=timeout)  # by its earlier name: ``History`` depends on this class
 
     async def stat(
         self,
@@ -172,7 +160,7 @@ class ListingMixin(BaseClientMixin):
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
         with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
-            return await _send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
+            return await send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
 
     @flatten_batches
     async def list(
@@ -199,7 +187,8 @@ class ListingMixin(BaseClientMixin):
         ):  # fmt: skip
             yield page.entries
 
-    def iterdir(self, path: StorePath = "/") -> AsyncIterator[Entry]:
+    @earlier_name
+    def _iterdir(self, path: StorePath = "/") -> AsyncIterator[Entry]:
         """Iterate over the entries of a directory. This is ``list`` without options, named as in ``pathlib``."""
         return self.list(path)
 
@@ -271,7 +260,8 @@ class ListingMixin(BaseClientMixin):
             yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
             pending += [paths.join(directory, name) for name in reversed(directories)]
 
-    async def export_page(
+    @earlier_name
+    async def _export_page(
         self,
         path: StorePath = "/",
         *,
@@ -292,7 +282,8 @@ class ListingMixin(BaseClientMixin):
         )
         return await self._fetch_json(request, ExportPage)
 
-    async def export_pages(
+    @earlier_name
+    async def _export_pages(
         self,
         path: StorePath = "/",
         *,
@@ -315,7 +306,7 @@ class ListingMixin(BaseClientMixin):
             request = _build_export_request(
                 path, None, consistency, page_revision, cursor=cursor, data_since=data_since, limit=limit
             )
-            return await _send_page_request(send, request, skip_pruned=skip_pruned)
+            return await send_page_request(send, request, skip_pruned=skip_pruned)
 
         body, url = await fetch_page(None)
         while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
@@ -339,7 +330,7 @@ async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> As
             return
 
 
-async def _send_page_request(send: Callable[[Request], Awaitable[T]], request: Request, *, skip_pruned: bool) -> T:
+async def send_page_request(send: Callable[[Request], Awaitable[T]], request: Request, *, skip_pruned: bool) -> T:
     """Servers before release 0.2.1 reject the parameter ``skip_pruned``, so only a page that needs it has it."""
     try:
         return await send(request)

@@ -1,16 +1,17 @@
-"""The ``AsyncClient`` methods for share links, public paths and public versions, which need no token to read."""
+"""``fs.shares``: share links, public paths and public versions, which need no token to read."""
 
 from __future__ import annotations
 
+import builtins
 from contextlib import suppress
-from urllib.parse import quote
 
 from raftfs import paths
-from raftfs.client.api.cluster import ClusterAdminMixin
 from raftfs.client.api.listing import ListingMixin
+from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
+from raftfs.client.api.tokens import Tokens
 from raftfs.client.http import encoding
-from raftfs.client.http.request import Request, json_request
-from raftfs.errors import Forbidden, InvalidRequest, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.client.http.encoding import named_target
+from raftfs.errors import Forbidden, InvalidRequest, NotADirectory, NotFound, UpgradeUnfinished
 from raftfs.models import Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
 from raftfs.models.validation import build_model
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
@@ -20,8 +21,11 @@ from raftfs.revisions import FileRevision
 _SHARE_LINK_PREFIX = "/s/"
 
 
-class ShareLinkMixin(ClusterAdminMixin, ListingMixin):
-    async def share(
+class Shares(Namespace[C]):
+    """Share links and public files."""
+
+    @call(was="share")
+    async def create(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         listing: bool = True, revision: FileRevision | None = None, timeout: float | None = None,
     ) -> str:  # fmt: skip
@@ -33,32 +37,50 @@ class ShareLinkMixin(ClusterAdminMixin, ListingMixin):
         - ``expires_s``: the link's lifetime in seconds, at most one year. The default is 7 days. A share never outlives
           the expiry of this client's access token.
         - ``password``: a password that visitors must enter.
-        - ``public``: make the path readable by anyone, without a secret, until ``unshare`` is called or ``expires_s``
+        - ``public``: make the path readable by anyone, without a secret, until ``delete`` is called or ``expires_s``
           has passed. Returns the path's URL in the HTTP API.
         - ``listing``: if False, a public share lets anyone read the files whose paths they know, but reveals no names.
-          To allow listing later, call ``unshare`` first; otherwise AlreadyExists is raised.
+          To allow listing later, call ``delete`` first; otherwise AlreadyExists is raised.
         - ``revision``: share a file only as long as its contents are those written at this revision.
 
         Raises NotFound, and Forbidden if you do not have write permission on the path.
         """
         return (await self._create_share(path, expires_s, password, public, listing, revision, timeout))[0]
 
-    async def _create_share(
-        self, path: StorePath, expires_s: float | None, password: str | None, public: bool, listing: bool,
-        revision: FileRevision | None = None, timeout: float | None = None,
-    ) -> tuple[str, ShareEntry]:  # fmt: skip
-        """Create a share as ``share`` does, and return both its URL and its entry."""
-        normal, endpoint = paths.normalize(path), self.options.endpoints[0]
-        secret = make_share_secret()
-        digest = None if public else share_digest(secret)
-        body = build_model(
-            ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
-            expires_s=expires_s, password=password, revision=revision,
-            listing=None if listing else False,  # nodes of an older release reject the field
-        )  # fmt: skip
-        entry = await self._fetch_json(json_request("POST", "/v1/shares", body, timeout), ShareEntry)
-        return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
+    @call(was="shares")
+    async def list(self, *, token: str | None = None, timeout: float | None = None) -> builtins.list[ShareEntry]:
+        """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
+        ``admin.tokens.revoke(token, shares=True)`` would revoke."""
+        try:
+            return (await self._get("/v1/shares", ShareList, timeout, token=token)).shares
+        except InvalidRequest:
+            if token is None:
+                raise
+        # Nodes of an older release reject the parameter, and record only the name of the share's creator.
+        return [one for one in await self.list(timeout=timeout) if one.maker == token]
 
+    @call(was="unshare")
+    async def delete(self, share: StorePath, *, timeout: float | None = None) -> None:
+        """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``list``,
+        or a path, which revokes all shares of that path and makes its current version private (see ``set_public``).
+        Raises NotFound, Forbidden."""
+        text = str(share)
+        digest = share_digest(text.partition(_SHARE_LINK_PREFIX)[2].partition("/")[0]) if "://" in text else None
+        if digest is not None:
+            names = [share_name(digest)]
+        elif text.startswith("/"):
+            path = paths.normalize(text)
+            names = [one.name for one in await self.list(timeout=timeout) if one.path == path]
+            if await self._is_public_version(path, timeout):
+                await self.set_public(path, False, timeout=timeout)
+            elif not names:
+                raise NotFound(f"{path} is not shared")
+        else:
+            names = [text]
+        for name in names:
+            await self._delete(named_target("shares", name), timeout)
+
+    @call(was="set_public")
     async def set_public(
         self,
         path: StorePath,
@@ -82,65 +104,48 @@ class ShareLinkMixin(ClusterAdminMixin, ListingMixin):
         """
         normal = paths.normalize(path)
         body = build_model(PublicRequest, path=normal, public=public, if_match=if_match, version_id=version_id)
-        try:
-            return await self._fetch_json(json_request("POST", "/v1/public", body, timeout), Entry)
-        except NoSuchRoute:
-            detail = "public versions require data format 6: upgrade all nodes and frontends"
-            raise UpgradeUnfinished(detail, outcome="not_applied") from None
+        with advising_upgrade("public versions require data format 6: upgrade all nodes and frontends"):
+            return await self._write("POST", "/v1/public", body, Entry, timeout)
 
-    async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
-        """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
-        ``token_revoke(token, shares=True)`` would revoke."""
-        request = Request("GET", "/v1/shares", query={} if token is None else {"token": token}, timeout_s=timeout)
-        try:
-            return (await self._fetch_json(request, ShareList)).shares
-        except InvalidRequest:
-            if token is None:
-                raise
-        # Nodes of an older release reject the parameter, and record only the name of the share's creator.
-        return [one for one in await self.shares(timeout=timeout) if one.maker == token]
-
-    async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
-        """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``shares``,
-        or a path, which revokes all shares of that path and makes its current version private (see ``set_public``).
-        Raises NotFound, Forbidden."""
-        text = str(share)
-        digest = share_digest(text.partition(_SHARE_LINK_PREFIX)[2].partition("/")[0]) if "://" in text else None
-        if digest is not None:
-            names = [share_name(digest)]
-        elif text.startswith("/"):
-            path = paths.normalize(text)
-            names = [one.name for one in await self.shares(timeout=timeout) if one.path == path]
-            if await self._is_public_version(path, timeout):
-                await self.set_public(path, False, timeout=timeout)
-            elif not names:
-                raise NotFound(f"{path} is not shared")
-        else:
-            names = [text]
-        for name in names:
-            await self._send_delete(f"/v1/shares/{quote(name, safe='')}", timeout)
+    async def _create_share(
+        self, path: StorePath, expires_s: float | None, password: str | None, public: bool, listing: bool,
+        revision: FileRevision | None = None, timeout: float | None = None,
+    ) -> tuple[str, ShareEntry]:  # fmt: skip
+        """Create a share as ``create`` does, and return both its URL and its entry."""
+        normal, endpoint = paths.normalize(path), self._client.options.endpoints[0]
+        secret = make_share_secret()
+        digest = None if public else share_digest(secret)
+        body = build_model(
+            ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
+            expires_s=expires_s, password=password, revision=revision,
+            listing=None if listing else False,  # nodes of an older release reject the field
+        )  # fmt: skip
+        entry = await self._write("POST", "/v1/shares", body, ShareEntry, timeout)
+        return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
     async def _is_public_version(self, path: str, timeout: float | None) -> bool:
         try:
-            return (await self.stat(path, timeout=timeout)).public
+            return (await self._client.stat(path, timeout=timeout)).public
         except (NotFound, NotADirectory, Forbidden):
             return False
 
 
-async def revoke_token_and_its_shares(client: ShareLinkMixin, name: str) -> None:
+async def revoke_token_and_its_shares(client: ListingMixin, name: str) -> None:
     """Revoke a token and its shares. If the cluster cannot do so atomically yet, revoke the token first, so that it
     cannot create further shares. Raises NotFound, Forbidden."""
+    tokens = Tokens(client)
+    shares = Shares(client)
     with suppress(UpgradeUnfinished, InvalidRequest):  # InvalidRequest comes from nodes of an older release
-        await client.token_revoke(name, shares=True)
+        await tokens.revoke(name, shares=True)
         return
-    before = await client.shares(token=name)
-    earlier = {one.name for one in await client.shares() if one.maker == name} - {one.name for one in before}
+    before = await shares.list(token=name)
+    earlier = {one.name for one in await shares.list() if one.maker == name} - {one.name for one in before}
     try:
-        await client.token_revoke(name)
+        await tokens.revoke(name)
     except NotFound:
         if not before:
             raise
-    for one in await client.shares(token=name):
+    for one in await shares.list(token=name):
         if one.name not in earlier:  # keep the shares of an earlier token with the same name
             with suppress(NotFound):
-                await client.unshare(one.name)
+                await shares.delete(one.name)

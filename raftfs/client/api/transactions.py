@@ -26,6 +26,7 @@ from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_b
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
+from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
@@ -272,13 +273,13 @@ class Transaction:
         )
 
     def set_public(self, path: str, public: bool = True, *, if_match: FileRevision | None = None) -> None:
-        """Make the current version public or private, like the client's ``set_public``."""
+        """Make the current version public or private, like the client's ``shares.set_public``."""
         self._add_operation(PublicOperation, path=path, public=public, if_match=if_match)
 
     def configure_bucket(
         self, name: str, *, if_match: FileRevision | None = None, **settings: Unpack[BucketChanges]
     ) -> None:
-        """Change settings of a bucket, given by its name or path, with the arguments of the client's ``set_bucket``.
+        """Change settings of a bucket, given by its name or path, with the arguments of the client's ``buckets.set``.
         Before data format 6, this must directly follow the ``mkdir`` that creates the bucket."""
         path = "/" + name.removeprefix("/")
         self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)
@@ -286,7 +287,7 @@ class Transaction:
     def set_object_lock_config(
         self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None
     ) -> None:
-        """Enable object lock for a directory, with the arguments of the client's ``set_object_lock_config``."""
+        """Enable object lock for a directory, with the arguments of the client's ``admin.retention.enable``."""
         self._add_operation(ObjectLockOperation, path=path, mode=mode, days=days, years=years)
 
 
@@ -314,7 +315,8 @@ class TransactionMixin(BaseClientMixin):
         with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             await self.commit(asked, lease=lease, timeout=timeout)
 
-    async def commit(
+    @earlier_name
+    async def _commit(
         self, asked: Transaction, *, lease: HeldLease | None = None, timeout: float | None = None
     ) -> TransactionResult:
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
@@ -322,12 +324,14 @@ class TransactionMixin(BaseClientMixin):
         had_ended = asked._has_ended
         asked._end()
         try:
-            return await self._commit(asked, lease, timeout)
+            return await self._send_transaction(asked, lease, timeout)
         except BaseException:
             asked._has_ended = had_ended  # the caller may amend it and try again
             raise
 
-    async def _commit(self, asked: Transaction, lease: HeldLease | None, timeout: float | None) -> TransactionResult:
+    async def _send_transaction(
+        self, asked: Transaction, lease: HeldLease | None, timeout: float | None
+    ) -> TransactionResult:
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,

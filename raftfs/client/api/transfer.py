@@ -60,7 +60,7 @@ class TreeSummary:
 
 @dataclass(frozen=True, slots=True)
 class RestoreSummary:
-    """The result of ``restore``. Paths are absolute."""
+    """The result of ``snapshots.restore``. Paths are absolute."""
 
     revision: StoreRevision
     """The revision to which the directory was rolled back."""
@@ -78,7 +78,7 @@ class RestoreSummary:
 
 @dataclass(frozen=True, slots=True)
 class SyncSummary:
-    """The result of ``sync_put``, ``sync_get`` and ``sync_copy``. Paths are relative to the two directories."""
+    """The result of ``sync.put``, ``sync.get`` and ``sync.copy``. Paths are relative to the two directories."""
 
     added: list[str]
     """Files that existed only in the source."""
@@ -102,7 +102,7 @@ class SyncSummary:
 
 @dataclass(frozen=True, slots=True)
 class BothSummary:
-    """The result of ``sync_both``. Paths are relative to the two directories."""
+    """The result of ``sync.both``. Paths are relative to the two directories."""
 
     sent: list[str] = field(default_factory=list)
     """Files that were uploaded."""

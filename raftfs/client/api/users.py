@@ -1,15 +1,12 @@
-"""The ``AsyncClient`` methods for access policies, users and service accounts."""
+"""``fs.admin.users``, ``fs.admin.policies`` and ``fs.admin.service_accounts``."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from urllib.parse import quote
+import builtins
+from collections.abc import Iterable
 
-from raftfs.client.api.base import BaseClientMixin
-from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import Model
-from raftfs.errors import NoSuchRoute, UpgradeUnfinished
+from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.http.encoding import named_target
 from raftfs.models.users import (
     AccessPolicy,
     AccessPolicyList,
@@ -26,37 +23,16 @@ from raftfs.models.users import (
 )
 from raftfs.models.validation import build_model
 
+_UPGRADE_ADVICE = "users and access policies require a newer release of raftfs on all members and frontends"
 
-class UserMixin(BaseClientMixin):
-    async def policy_set(self, name: str, document: str, *, timeout: float | None = None) -> AccessPolicy:
-        """Create or replace an access policy from the JSON text of an IAM policy. The permissions of its users change
-        immediately. Raises InvalidRequest if grants cannot represent it exactly, and Forbidden without ``admin:/``."""
-        body = build_model(AccessPolicyRequest, document=document)
-        return await self._fetch_users(json_request("PUT", _policy_path(name), body, timeout), AccessPolicy)
 
-    async def policy(self, name: str, *, timeout: float | None = None) -> AccessPolicy:
-        """Return an access policy. Raises NotFound, Forbidden."""
-        return await self._fetch_users(Request("GET", _policy_path(name), timeout_s=timeout), AccessPolicy)
+class Users(Namespace[C]):
+    """Users: S3 keys whose permissions come from access policies."""
 
-    async def policy_list(self, *, timeout: float | None = None) -> list[AccessPolicy]:
-        """Return the access policies, including the built-in ones, sorted by name. Raises Forbidden."""
-        request = Request("GET", "/v1/access-policies", timeout_s=timeout)
-        return (await self._fetch_users(request, AccessPolicyList)).policies
+    _upgrade_advice = _UPGRADE_ADVICE
 
-    async def policy_delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete an access policy. Raises Conflict while it is attached to a user, NotFound, Forbidden."""
-        with _requiring_users():
-            await self._send_delete(_policy_path(name), timeout)
-
-    async def policy_attach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> list[str]:
-        """Attach access policies to a user, and return those that it did not have yet. Raises NotFound, Forbidden."""
-        return await self._change_attachments(user, build_model(AttachmentRequest, attach=_names(policies)), timeout)
-
-    async def policy_detach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> list[str]:
-        """Detach access policies from a user, and return those that it had. Raises NotFound, Forbidden."""
-        return await self._change_attachments(user, build_model(AttachmentRequest, detach=_names(policies)), timeout)
-
-    async def user_set(
+    @call(was="user_set")
+    async def set(
         self,
         name: str,
         *,
@@ -76,22 +52,76 @@ class UserMixin(BaseClientMixin):
         """
         names = None if policies is None else _names(policies)
         body = build_model(UserRequest, secret=secret, enabled=enabled, policies=names)
-        return await self._fetch_users(json_request("PUT", _user_path(name), body, timeout), User)
+        return await self._write("PUT", named_target("users", name), body, User, timeout)
 
-    async def user(self, name: str, *, timeout: float | None = None) -> User:
+    @call(was="user")
+    async def show(self, name: str, *, timeout: float | None = None) -> User:
         """Return a user. Raises NotFound, Forbidden."""
-        return await self._fetch_users(Request("GET", _user_path(name), timeout_s=timeout), User)
+        return await self._get(named_target("users", name), User, timeout)
 
-    async def user_list(self, *, timeout: float | None = None) -> list[User]:
+    @call(was="user_list")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[User]:
         """Return the users, sorted by name. Raises Forbidden without ``admin:/``."""
-        return (await self._fetch_users(Request("GET", "/v1/users", timeout_s=timeout), UserList)).users
+        return (await self._get("/v1/users", UserList, timeout)).users
 
-    async def user_delete(self, name: str, *, timeout: float | None = None) -> None:
+    @call(was="user_delete")
+    async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a user, and revoke its service accounts and sessions. Raises NotFound, Forbidden."""
-        with _requiring_users():
-            await self._send_delete(_user_path(name), timeout)
+        await self._delete(named_target("users", name), timeout)
 
-    async def service_account_create(
+    @call(was="policy_attach")
+    async def attach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> builtins.list[str]:
+        """Attach access policies to a user, and return those that it did not have yet. Raises NotFound, Forbidden."""
+        return await self._change_attachments(user, build_model(AttachmentRequest, attach=_names(policies)), timeout)
+
+    @call(was="policy_detach")
+    async def detach(self, user: str, policies: Iterable[str], *, timeout: float | None = None) -> builtins.list[str]:
+        """Detach access policies from a user, and return those that it had. Raises NotFound, Forbidden."""
+        return await self._change_attachments(user, build_model(AttachmentRequest, detach=_names(policies)), timeout)
+
+    async def _change_attachments(
+        self, user: str, body: AttachmentRequest, timeout: float | None
+    ) -> builtins.list[str]:
+        return (
+            await self._write("POST", named_target("users", user) + "/policies", body, AttachmentResult, timeout)
+        ).changed
+
+
+class Policies(Namespace[C]):
+    """Access policies, which are written as IAM policies."""
+
+    _upgrade_advice = _UPGRADE_ADVICE
+
+    @call(was="policy_set")
+    async def set(self, name: str, document: str, *, timeout: float | None = None) -> AccessPolicy:
+        """Create or replace an access policy from the JSON text of an IAM policy. The permissions of its users change
+        immediately. Raises InvalidRequest if grants cannot represent it exactly, and Forbidden without ``admin:/``."""
+        body = build_model(AccessPolicyRequest, document=document)
+        return await self._write("PUT", named_target("access-policies", name), body, AccessPolicy, timeout)
+
+    @call(was="policy")
+    async def show(self, name: str, *, timeout: float | None = None) -> AccessPolicy:
+        """Return an access policy. Raises NotFound, Forbidden."""
+        return await self._get(named_target("access-policies", name), AccessPolicy, timeout)
+
+    @call(was="policy_list")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[AccessPolicy]:
+        """Return the access policies, including the built-in ones, sorted by name. Raises Forbidden."""
+        return (await self._get("/v1/access-policies", AccessPolicyList, timeout)).policies
+
+    @call(was="policy_delete")
+    async def delete(self, name: str, *, timeout: float | None = None) -> None:
+        """Delete an access policy. Raises Conflict while it is attached to a user, NotFound, Forbidden."""
+        await self._delete(named_target("access-policies", name), timeout)
+
+
+class ServiceAccounts(Namespace[C]):
+    """Service accounts: S3 keys that belong to a user or token."""
+
+    _upgrade_advice = _UPGRADE_ADVICE
+
+    @call(was="service_account_create")
+    async def create(
         self,
         name: str,
         secret: str,
@@ -122,22 +152,21 @@ class UserMixin(BaseClientMixin):
             description=description,
             expires_s=expires_s,
         )
-        return await self._fetch_users(json_request("POST", "/v1/service-accounts", body, timeout), ServiceAccount)
+        return await self._write("POST", "/v1/service-accounts", body, ServiceAccount, timeout)
 
-    async def service_account(self, name: str, *, timeout: float | None = None) -> ServiceAccount:
+    @call(was="service_account")
+    async def show(self, name: str, *, timeout: float | None = None) -> ServiceAccount:
         """Return a service account. Without ``admin:/``, only this client's own are found. Raises NotFound."""
-        return await self._fetch_users(Request("GET", _account_path(name), timeout_s=timeout), ServiceAccount)
+        return await self._get(named_target("service-accounts", name), ServiceAccount, timeout)
 
-    async def service_account_list(
-        self, parent: str | None = None, *, timeout: float | None = None
-    ) -> list[ServiceAccount]:
+    @call(was="service_account_list")
+    async def list(self, parent: str | None = None, *, timeout: float | None = None) -> builtins.list[ServiceAccount]:
         """Return the service accounts of ``parent`` or of everyone, sorted by name. Without ``admin:/``, only this
         client's own are returned."""
-        query = {} if parent is None else {"parent": parent}
-        request = Request("GET", "/v1/service-accounts", query=query, timeout_s=timeout)
-        return (await self._fetch_users(request, ServiceAccountList)).service_accounts
+        return (await self._get("/v1/service-accounts", ServiceAccountList, timeout, parent=parent)).service_accounts
 
-    async def service_account_update(
+    @call(was="service_account_update")
+    async def set(
         self,
         name: str,
         *,
@@ -153,42 +182,13 @@ class UserMixin(BaseClientMixin):
         body = build_model(
             ServiceAccountPatch, secret=secret, policy=policy, enabled=enabled, label=label, description=description
         )
-        return await self._fetch_users(json_request("PATCH", _account_path(name), body, timeout), ServiceAccount)
+        return await self._write("PATCH", named_target("service-accounts", name), body, ServiceAccount, timeout)
 
-    async def service_account_delete(self, name: str, *, timeout: float | None = None) -> None:
+    @call(was="service_account_delete")
+    async def delete(self, name: str, *, timeout: float | None = None) -> None:
         """Revoke a service account, as its parent or with ``admin:/``. Raises NotFound, Forbidden."""
-        with _requiring_users():
-            await self._send_delete(_account_path(name), timeout)
-
-    async def _change_attachments(self, user: str, body: AttachmentRequest, timeout: float | None) -> list[str]:
-        request = json_request("POST", f"{_user_path(user)}/policies", body, timeout)
-        return (await self._fetch_users(request, AttachmentResult)).changed
-
-    async def _fetch_users(self, request: Request, model: type[Model]) -> Model:
-        with _requiring_users():
-            return await self._fetch_json(request, model)
-
-
-@contextmanager
-def _requiring_users() -> Iterator[None]:
-    try:
-        yield
-    except NoSuchRoute:
-        detail = "users and access policies require a newer release of raftfs on all members and frontends"
-        raise UpgradeUnfinished(detail, outcome="not_applied") from None
+        await self._delete(named_target("service-accounts", name), timeout)
 
 
 def _names(policies: Iterable[str]) -> list[str]:
     return [policies] if isinstance(policies, str) else list(policies)
-
-
-def _policy_path(name: str) -> str:
-    return f"/v1/access-policies/{quote(name, safe='')}"
-
-
-def _user_path(name: str) -> str:
-    return f"/v1/users/{quote(name, safe='')}"
-
-
-def _account_path(name: str) -> str:
-    return f"/v1/service-accounts/{quote(name, safe='')}"

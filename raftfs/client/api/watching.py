@@ -1,4 +1,4 @@
-"""``AsyncClient.watch`` and ``bookmark``: a stream of changes that resumes after a lost connection."""
+"""``AsyncClient.watch``: a stream of changes that resumes after a lost connection."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ from contextlib import aclosing
 import aiohttp
 
 from raftfs import limits, paths
+from raftfs.client.api.history import History, since_query_params
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
 from raftfs.client.signatures import flatten_batches
-from raftfs.errors import BadAnswer, Diverged, NoSuchRoute, UpgradeUnfinished
+from raftfs.errors import BadAnswer, NoSuchRoute
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
@@ -23,37 +24,14 @@ _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
 
 class WatchMixin(ListingMixin):
-    async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
-        """Return a bookmark, which identifies the current position in the store's history.
-
-        A program that caches the state of the store should save a bookmark with that state, and pass it as ``after``
-        before it deletes or overwrites anything. Raises Diverged if that position is not part of the store's history,
-        because the store was recovered or restored to an earlier state or is a different store. A bookmark without a
-        ``timeline`` detects this only while the store's revision is lower than the bookmark's.
-        """
-        try:
-            return await self._fetch_json(
-                Request("GET", "/v1/bookmark", query=_watch_start_query_params(after), timeout_s=timeout), Bookmark
-            )
-        except NoSuchRoute:
-            if after is not None and after.timeline is not None:
-                raise UpgradeUnfinished(
-                    "this server runs an older release, which cannot verify a bookmark (a saved position in the "
-                    "history); upgrade all nodes and frontends"
-                ) from None
-        revision = await self.revision(timeout=timeout)
-        if after is not None and after.revision > revision:
-            raise Diverged.at(after.revision, revision)
-        return Bookmark(revision=revision)
-
     async def _bookmark_at(self, revision: StoreRevision, after: Bookmark | None = None) -> Bookmark:
         """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
         try:
-            query = {"at": str(revision), **_watch_start_query_params(after)}
+            query = {"at": str(revision), **since_query_params(after)}
             return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), Bookmark)
         except NoSuchRoute:
-            await self.bookmark(after)
-            await self.bookmark(found := Bookmark(revision=revision))
+            await History(self).bookmark(after)
+            await History(self).bookmark(found := Bookmark(revision=revision))
             return found
 
     @flatten_batches
@@ -88,7 +66,7 @@ class WatchMixin(ListingMixin):
         """
         while True:
             if isinstance(since, Bookmark) and since.timeline is None:
-                await self.bookmark(since)  # the watch itself verifies only a bookmark with a timeline
+                await History(self).bookmark(since)  # the watch itself verifies only a bookmark with a timeline
             async with aclosing(self._watch_until_disconnect(path, since, progress=progress)) as steps:
                 async for since, events in steps:
                     yield since, events
@@ -106,7 +84,7 @@ class WatchMixin(ListingMixin):
         self, path: StorePath, since: StoreRevision | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         flags = encoding.flag_query_params(progress=progress)
-        query = {"prefix": paths.normalize(path), **flags, **_watch_start_query_params(since)}
+        query = {"prefix": paths.normalize(path), **flags, **since_query_params(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
         url = str(response.url)
         try:
@@ -124,12 +102,6 @@ class WatchMixin(ListingMixin):
             pass
         finally:
             response.close()
-
-
-def _watch_start_query_params(since: StoreRevision | Bookmark | None) -> dict[str, str]:
-    if not isinstance(since, Bookmark):
-        return {} if since is None else {"since": str(since)}
-    return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
 
 
 async def _pass_response_through(response: NodeResponse) -> NodeResponse:

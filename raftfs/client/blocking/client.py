@@ -14,6 +14,7 @@ from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVa
 
 from raftfs import limits
 from raftfs.client.api.leases import AsyncLease, HeldLease
+from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
@@ -23,8 +24,11 @@ from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, Writable
 from raftfs.client.blocking.reader import RawReader
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
+from raftfs.compatibility.earlier_methods import add_method, earlier_name
+from raftfs.compatibility.earlier_names import EarlierBlockingNames
 from raftfs.models import Entry
 from raftfs.paths import StorePath
 
@@ -133,7 +137,7 @@ _inherited_runtimes: list[ClientRuntime] = []
 """In a forked child, the parent's runtimes. Never finalized, because that would close the parent's sockets."""
 
 
-class Client(Configured):
+class Client(Configured, Namespaces, EarlierBlockingNames):
     __doc__ = (AsyncClient.__doc__ or "").replace(
         "Calls may run concurrently.", "The client is thread-safe. Use it in a ``with`` block, or call ``close``."
     )
@@ -207,23 +211,18 @@ class Client(Configured):
     get = blocking_method(AsyncClient.get)
     put_tree = blocking_method(AsyncClient.put_tree)
     get_tree = blocking_method(AsyncClient.get_tree)
-    sync_put = blocking_method(AsyncClient.sync_put)
-    sync_get = blocking_method(AsyncClient.sync_get)
-    sync_copy = blocking_method(AsyncClient.sync_copy)
-    sync_both = blocking_method(AsyncClient.sync_both)
 
     list_page = blocking_method(AsyncClient.list_page)
     revision = blocking_method(AsyncClient.revision)
-    revision_at = blocking_method(AsyncClient.revision_at)
 
     list = eager_iterator_method(AsyncClient.list)
     glob = lazy_iterator_method(AsyncClient.glob)
     walk = lazy_iterator_method(AsyncClient.walk)
-    bookmark = blocking_method(AsyncClient.bookmark)
     watch = lazy_iterator_method(AsyncClient.watch)
 
+    @earlier_name
     @with_docstring_of(AsyncClient.iterdir)
-    def iterdir(self, path: StorePath = "/") -> Iterator[Entry]:
+    def _iterdir(self, path: StorePath = "/") -> Iterator[Entry]:
         return self.list(path)
 
     @overload
@@ -312,11 +311,6 @@ class Client(Configured):
             stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
             yield held
 
-    lease_acquire = blocking_method(AsyncClient.lease_acquire)
-    lease_renew = blocking_method(AsyncClient.lease_renew)
-    lease_release = blocking_method(AsyncClient.lease_release)
-    lease_list = blocking_method(AsyncClient.lease_list)
-
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)
     def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
@@ -329,106 +323,9 @@ class Client(Configured):
         with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             self._run_on_loop(lambda c: c.commit(tx, lease=lease, timeout=timeout))
 
-    history = blocking_method(AsyncClient.history)
-    removed = blocking_method(AsyncClient.removed)
-    changes_by = blocking_method(AsyncClient.changes_by)
-    undo = blocking_method(AsyncClient.undo)
-    restore = blocking_method(AsyncClient.restore)
-    undelete = blocking_method(AsyncClient.undelete)
-    find_version = blocking_method(AsyncClient.find_version)
-    tag_version = blocking_method(AsyncClient.tag_version)
-    forget = blocking_method(AsyncClient.forget)
-    snapshot_create = blocking_method(AsyncClient.snapshot_create)
-    snapshot_list = blocking_method(AsyncClient.snapshot_list)
-    snapshot_delete = blocking_method(AsyncClient.snapshot_delete)
-    quota = blocking_method(AsyncClient.quota)
-    quota_list = blocking_method(AsyncClient.quota_list)
-    set_quota = blocking_method(AsyncClient.set_quota)
-    bucket = blocking_method(AsyncClient.bucket)
-    buckets = blocking_method(AsyncClient.buckets)
-    create_bucket = blocking_method(AsyncClient.create_bucket)
-    set_bucket = blocking_method(AsyncClient.set_bucket)
-    delete_bucket = blocking_method(AsyncClient.delete_bucket)
-    bucket_policy = blocking_method(AsyncClient.bucket_policy)
-    set_bucket_policy = blocking_method(AsyncClient.set_bucket_policy)
-    history_policy = blocking_method(AsyncClient.history_policy)
-    history_policies = blocking_method(AsyncClient.history_policies)
-    set_history_policy = blocking_method(AsyncClient.set_history_policy)
 
-    lifecycle = blocking_method(AsyncClient.lifecycle)
-    lifecycle_list = blocking_method(AsyncClient.lifecycle_list)
-    set_lifecycle = blocking_method(AsyncClient.set_lifecycle)
-    pause_lifecycle = blocking_method(AsyncClient.pause_lifecycle)
-    resume_lifecycle = blocking_method(AsyncClient.resume_lifecycle)
-    lifecycle_preview = blocking_method(AsyncClient.lifecycle_preview)
-
-    set_object_lock_config = blocking_method(AsyncClient.set_object_lock_config)
-    object_lock_config = blocking_method(AsyncClient.object_lock_config)
-    object_lock_configs = blocking_method(AsyncClient.object_lock_configs)
-    set_retention = blocking_method(AsyncClient.set_retention)
-    set_legal_hold = blocking_method(AsyncClient.set_legal_hold)
-    locked_versions = blocking_method(AsyncClient.locked_versions)
-
-    cluster_status = blocking_method(AsyncClient.cluster_status)
-    cluster_cors = blocking_method(AsyncClient.cluster_cors)
-    set_cluster_cors = blocking_method(AsyncClient.set_cluster_cors)
-    cluster_settings = blocking_method(AsyncClient.cluster_settings)
-    cluster_configure = blocking_method(AsyncClient.cluster_configure)
-    cluster_scrub = blocking_method(AsyncClient.cluster_scrub)
-    cluster_add = blocking_method(AsyncClient.cluster_add)
-    cluster_replace = blocking_method(AsyncClient.cluster_replace)
-    cluster_move = blocking_method(AsyncClient.cluster_move)
-    cluster_place = blocking_method(AsyncClient.cluster_place)
-    cluster_placement = blocking_method(AsyncClient.cluster_placement)
-    cluster_remove = blocking_method(AsyncClient.cluster_remove)
-    cluster_transfer = blocking_method(AsyncClient.cluster_transfer)
-    cluster_wait = blocking_method(AsyncClient.cluster_wait)
-    cluster_wait_erased = blocking_method(AsyncClient.cluster_wait_erased)
-
-    set_public = blocking_method(AsyncClient.set_public)
-    share = blocking_method(AsyncClient.share)
-    shares = blocking_method(AsyncClient.shares)
-    unshare = blocking_method(AsyncClient.unshare)
-
-    token_create = blocking_method(AsyncClient.token_create)
-    token_s3_secret = blocking_method(AsyncClient.token_s3_secret)
-    temporary_key_create = blocking_method(AsyncClient.temporary_key_create)
-    token_list = blocking_method(AsyncClient.token_list)
-    token_revoke = blocking_method(AsyncClient.token_revoke)
-    providers = blocking_method(AsyncClient.providers)
-    provider = blocking_method(AsyncClient.provider)
-    sign_in_with_jwt = blocking_method(AsyncClient.sign_in_with_jwt)
-    sign_in_with_code = blocking_method(AsyncClient.sign_in_with_code)
-    device_authorization = blocking_method(AsyncClient.device_authorization)
-    sign_in_with_device = blocking_method(AsyncClient.sign_in_with_device)
-    sign_out = blocking_method(AsyncClient.sign_out)
-    key_create = blocking_method(AsyncClient.key_create)
-    key_list = blocking_method(AsyncClient.key_list)
-    key_revoke = blocking_method(AsyncClient.key_revoke)
-    binding_set = blocking_method(AsyncClient.binding_set)
-    binding_list = blocking_method(AsyncClient.binding_list)
-    rejected_sign_ins = blocking_method(AsyncClient.rejected_sign_ins)
-    binding_delete = blocking_method(AsyncClient.binding_delete)
-    person_tokens = blocking_method(AsyncClient.person_tokens)
-    person_revoke = blocking_method(AsyncClient.person_revoke)
-    certificate_allow = blocking_method(AsyncClient.certificate_allow)
-    whoami = blocking_method(AsyncClient.whoami)
-
-    policy_set = blocking_method(AsyncClient.policy_set)
-    policy = blocking_method(AsyncClient.policy)
-    policy_list = blocking_method(AsyncClient.policy_list)
-    policy_delete = blocking_method(AsyncClient.policy_delete)
-    policy_attach = blocking_method(AsyncClient.policy_attach)
-    policy_detach = blocking_method(AsyncClient.policy_detach)
-    user_set = blocking_method(AsyncClient.user_set)
-    user = blocking_method(AsyncClient.user)
-    user_list = blocking_method(AsyncClient.user_list)
-    user_delete = blocking_method(AsyncClient.user_delete)
-    service_account_create = blocking_method(AsyncClient.service_account_create)
-    service_account = blocking_method(AsyncClient.service_account)
-    service_account_list = blocking_method(AsyncClient.service_account_list)
-    service_account_update = blocking_method(AsyncClient.service_account_update)
-    service_account_delete = blocking_method(AsyncClient.service_account_delete)
+for _call in CALLS:
+    add_method(EarlierBlockingNames, _call.client_name, blocking_method(_call.start), _call.namespace)
 
 
 def _reset_after_fork() -> None:

@@ -35,6 +35,11 @@ class FencingLease(Protocol):
     def claim(self) -> str: ...
 
 
+def named_target(collection: str, name: str) -> str:
+    """Return the URL path of a named object, such as a token."""
+    return f"/v1/{collection}/{quote(name, safe='')}"
+
+
 def file_url_path(path: StorePath) -> str:
     """Return the request target of a file. Raises InvalidPath."""
     return "/v1/files" + quote_path(path)

@@ -1,4 +1,4 @@
-"""``sync_put`` and ``sync_get``: one-way sync between a local directory and a directory in the store.
+"""``sync.put`` and ``sync.get``: one-way sync between a local directory and a directory in the store.
 
 Files are compared by content: the store knows the digest of each chunk, and local files are hashed with the same chunk
 boundaries. No state is needed between runs, and an interrupted run can be repeated.

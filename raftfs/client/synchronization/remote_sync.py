@@ -1,4 +1,4 @@
-"""``sync_copy``: one-way sync between two directories in the same store or in two stores. Within one store, no file
+"""``sync.copy``: one-way sync between two directories in the same store or in two stores. Within one store, no file
 content is transferred; between two stores, content passes through this process."""
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
 
 
 class _RemoteSyncRun:
-    """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
+    """One run of ``sync.copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
         self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions,

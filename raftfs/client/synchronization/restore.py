@@ -18,9 +18,13 @@ from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
 from raftfs.buckets import is_bucket_path, without_reserved_keys
+from raftfs.client.api.cluster import Cluster
+from raftfs.client.api.history import History
+from raftfs.client.api.snapshots import SnapshotCatalog
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
+from raftfs.client.api.trash import Trash
 from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry, pair_by_path
 from raftfs.compatibility.formats import Since
@@ -91,7 +95,7 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
         top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
-    if not dry_run and ((await client.cluster_status()).format or 0) < Since.REVERT:
+    if not dry_run and ((await Cluster(client).status()).format or 0) < Since.REVERT:
         raise errors.UpgradeUnfinished(
             f"restoring in place requires data format {Since.REVERT}: upgrade all members, or use undelete",
             outcome="not_applied",
@@ -105,7 +109,7 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
     finally:
         if undo is not None and not (plan.restored or plan.removals):
             with suppress(errors.RaftfsError):  # it expires anyway
-                await client.snapshot_delete(undo.name)
+                await SnapshotCatalog(client).delete(undo.name)
             undo = None
     restorer = _Restorer(client, path, plan)
     try:
@@ -139,9 +143,9 @@ async def _snapshot_for_undo(client: StoreCalls) -> SnapshotEntry | None:
     """Snapshot the current state. Return None if that is not possible and the history retains it instead."""
     try:
         name = f"before-restore-{secrets.token_hex(4)}"
-        return await client.snapshot_create(name, expires_s=limits.RESTORE_UNDO_S)
+        return await SnapshotCatalog(client).create(name, expires_s=limits.RESTORE_UNDO_S)
     except (errors.Forbidden, errors.InvalidRequest) as error:
-        settings = await client.cluster_settings()
+        settings = await Cluster(client).settings()
         if settings.history_age_s and settings.history_versions:
             return None
         raise type(error)(
@@ -280,7 +284,7 @@ async def _find_first_time_after(client: StoreCalls, revision: StoreRevision, ti
 async def _is_known_to_be_later(client: StoreCalls, time_ms: int, revision: StoreRevision) -> bool:
     just_before = datetime.fromtimestamp((time_ms - 0.5) / 1000, UTC)  # is rounded down to the previous millisecond
     try:
-        return await client.revision_at(just_before) >= revision
+        return await History(client).revision_at(just_before) >= revision
     except (errors.Pruned, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: this machine's clock is behind
         return False
 
@@ -326,7 +330,7 @@ class _Restorer:
             if wanted.path in above_left_out:
                 continue
             with suppress(*_PATH_ERRORS, errors.Pruned, errors.InvalidRequest, errors.QuotaExceeded):
-                await self._client.undelete(wanted.path, parents=True)
+                await Trash(self._client).restore(wanted.path, parents=True)
                 undeleted.add(wanted.path)
                 self.has_changed_files = True
         return undeleted

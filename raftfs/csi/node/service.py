@@ -208,7 +208,7 @@ class NodeService:
 
     async def _fetch_quota(self, path: str, token: str | None) -> Quota:
         async with self._connect(token) as client:
-            return await client.quota(path)
+            return await client.admin.quotas.show(path)
 
 
 def _bind(volume: StagedVolume, target: Path, device: str, read_only: bool) -> None:

@@ -69,12 +69,14 @@ class FullStoreFault:
         for start in range(0, len(deleted), _DELETE_BATCH_FILES):
             batch = deleted[start : start + _DELETE_BATCH_FILES]
             await _retry("files could not be deleted", partial(_delete_files, fs, batch))
-        await _retry("history could not be shortened", lambda: fs.cluster_configure({"history_age_s": 0}))
+        await _retry("history could not be shortened", lambda: fs.admin.cluster.set_settings({"history_age_s": 0}))
         try:
             for node in nodes:
                 await _retry(f"{node} did not reclaim the space", partial(self._check_packs_shrank, fs, node, goal))
         finally:
-            await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
+            await _retry(
+                "the setting could not be restored", lambda: fs.admin.cluster.set_settings({"history_age_s": None})
+            )
         await _retry("writes did not resume", lambda: _write_files(fs, deleted[:_BATCH_FILES]))
         await _retry("deletions did not resume", lambda: _delete_files(fs, deleted[:_BATCH_FILES]))
         for name in retained:
@@ -84,7 +86,7 @@ class FullStoreFault:
         """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
         history of other clients' large files also frees space, even if deleting the small files frees none."""
         if (found := self._servers.pack_file_usage_bytes(node)) > goal:
-            if (await fs.cluster_status()).time_ahead_ms:
+            if (await fs.admin.cluster.status()).time_ahead_ms:
                 raise _PruningPaused
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 

@@ -92,7 +92,7 @@ class FaultTrial(ABC):
     async def _create_s3_key(self) -> S3Gateways:
         urls = self.servers.urls
         async with AsyncClient([urls[node] for node in self.servers.nodes], deadline_s=RECOVERY_S_MAX) as fs:
-            secret = await fs.token_create(ACCESS_KEY, ["reader:/"], s3=True)
+            secret = await fs.admin.tokens.create(ACCESS_KEY, ["reader:/"], s3=True)
         return S3Gateways({name: urls[name] for name in self.servers.gateways}, secret)
 
     @abstractmethod

@@ -100,9 +100,9 @@ async def follow_to_bucket(
 
 
 async def _has_rules_or_locks(source: AsyncClient, roots: Sequence[str]) -> bool:
-    directories = [one.path for one in await source.lifecycle_list()]
-    directories += [one.path for one in await source.object_lock_configs()]
-    directories += [one.path for one in await source.history_policies()]
+    directories = [one.path for one in await source.admin.lifecycle.list()]
+    directories += [one.path for one in await source.admin.retention.show_all()]
+    directories += [one.path for one in await source.admin.history_policies.list()]
     return any(is_inside(path, root) or is_inside(root, path) for path in directories for root in roots)
 
 
@@ -176,7 +176,7 @@ class _BucketReplicator:
             await self._apply_changes(changes, goal, verify=self.accepts_loss)
             if not is_known:
                 self._retries.restart_backoff_timer()
-            await source.bookmark(bookmark)  # verifies that everything was read from one timeline
+            await source.history.bookmark(bookmark)  # verifies that everything was read from one timeline
             await self._save_marker(goal, await feed.revision_time_ms(source, goal) or start_ms, bookmark.timeline)
         self.accepts_loss = False
         log.info("the bucket has caught up to revision %d of the source", goal)

@@ -79,7 +79,7 @@ class WritePermissions:
                 return
             grants: list[Grant]
             try:
-                grants = (await self._store.whoami()).grants
+                grants = (await self._store.auth.whoami()).grants
             except NoSuchRoute:
                 return
             except (Unauthorized, Forbidden):

@@ -102,7 +102,7 @@ class RollbackGuardedClient(MountClient):
         sent_s, newest = _now_s(), self._newest_revision
         try:
             with suppress(UpgradeUnfinished):  # an older server, during a rolling upgrade
-                position = await self.bookmark(self._position)
+                position = await self.history.bookmark(self._position)
                 if position.revision < newest:
                     raise Diverged.at(newest, position.revision)
                 self._advance_bookmark(position)

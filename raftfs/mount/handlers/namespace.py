@@ -389,7 +389,7 @@ class NamespaceHandlers:
                 self._view.kernel.invalidate_attributes(node)
 
     async def _has_object_lock(self, *locations: str) -> bool:
-        return any([await self._store.object_lock_config(path) for path in locations])
+        return any([await self._store.admin.retention.show(path) for path in locations])
 
     async def _has_type_changed(self, parent: Inode, name: str, known: Inode | None) -> bool:
         """Return True if another machine has changed whether a name is a file, a directory or absent."""

@@ -52,7 +52,7 @@ class OlderFormatSupport:
             return
         self._format_checked_s = now_s
         with suppress(RaftfsError):
-            self._tree.store_format = (await self._store.cluster_status()).format or 0
+            self._tree.store_format = (await self._store.admin.cluster.status()).format or 0
 
     def _queue_mtime(self, directory: Inode) -> None:
         if directory in self._unsaved:

@@ -73,7 +73,7 @@ class StatfsHandler:
             if time.monotonic() < self._quota_fetched_s + _QUOTA_TTL_S:
                 return
             try:
-                self._quota = await self._store.quota(self._path)
+                self._quota = await self._store.admin.quotas.show(self._path)
             except (Forbidden, NoSuchRoute, NotFound, NotADirectory):  # no quota that this mount can know of
                 self._quota = None
             self._quota_fetched_s = time.monotonic()
@@ -82,7 +82,7 @@ class StatfsHandler:
         async with self._capacity_lock:
             if time.monotonic() < self._capacity_fetched_s + _CAPACITY_TTL_S:
                 return
-            status = await self._store.cluster_status()
+            status = await self._store.admin.cluster.status()
             total = status.total_bytes or 0
             free = status.free_bytes or 0
             if status.total_bytes is None:  # older servers do not report it; use what fits on every disk

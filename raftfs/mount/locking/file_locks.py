@@ -139,7 +139,8 @@ class LockManager:
     async def resolve_lock_target(self, node: Inode) -> LockTarget:
         now_s = asyncio.get_running_loop().time()
         if not self._can_lock_by_inode and now_s > self._format_checked_s + _FORMAT_CHECK_INTERVAL_S:
-            self._can_lock_by_inode = (await self._store.bookmark()).timeline is not None  # both came with format 5
+            # Both came with format 5.
+            self._can_lock_by_inode = (await self._store.history.bookmark()).timeline is not None
             self._format_checked_s = now_s
         if (file := self._files.get(_file_key(node))) is not None and file.target.inode is None:
             return file.target
@@ -390,7 +391,7 @@ class LockManager:
     async def verify_lease(self, node: Inode) -> None:
         """Check with the store that the locks covering this file are still held, or raise LeaseLost."""
         if (delegations := _lease_preferring_lost(self._locked_files_covering_inode(node))) is not None:
-            await self._store.lease_renew(delegations.lease.name, delegations.lease.token, ttl_s=_LEASE_TTL_S)
+            await self._store.leases.renew(delegations.lease.name, delegations.lease.token, ttl_s=_LEASE_TTL_S)
 
     def is_fenced(self, node: Inode) -> bool:
         """Return True if this file must not be changed, because a lock that covers it was lost."""

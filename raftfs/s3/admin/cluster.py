@@ -28,8 +28,8 @@ class _BucketQuota(msgspec.Struct):
 
 async def describe_cluster(call: AdminCall) -> Response:
     """Scripts use this to wait until the server is ready, so it fails without a quorum."""
-    buckets = await call.store.buckets()
-    status = await call.store.cluster_status()
+    buckets = await call.store.buckets.list()
+    status = await call.store.admin.cluster.status()
     info = {
         "mode": "online",
         "region": call.region,
@@ -62,12 +62,14 @@ async def set_quota(call: AdminCall) -> Response:
     if body.rate or body.requests or body.quotatype not in ("", "hard"):
         raise S3Error("NotImplemented", "Only a hard quota on the size of a bucket is supported")
     current = await _read_quota(call)
-    await call.store.set_quota(current.path, files_max=current.files_max, bytes_max=body.size or body.quota or None)
+    await call.store.admin.quotas.set(
+        current.path, files_max=current.files_max, bytes_max=body.size or body.quota or None
+    )
     return Response()
 
 
 async def _read_quota(call: AdminCall) -> Quota:
     try:
-        return await call.store.quota(bucket_path(call.parameter("bucket")))
+        return await call.store.admin.quotas.show(bucket_path(call.parameter("bucket")))
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket") from None

@@ -32,14 +32,14 @@ async def create_policy(call: AdminCall) -> Response:
         document = (await call.read_body()).decode()
     except UnicodeDecodeError:
         raise S3Error("MalformedPolicy", "The policy is not UTF-8") from None
-    await call.store.policy_set(name, document)
+    await call.store.admin.policies.set(name, document)
     return Response()
 
 
 async def remove_policy(call: AdminCall) -> Response:
     try:
         with suppress(errors.NotFound):  # as in MinIO
-            await call.store.policy_delete(call.parameter("name"))
+            await call.store.admin.policies.delete(call.parameter("name"))
     except errors.Conflict as error:
         raise AdminError(400, "XMinioIAMPolicyInUse", error.detail) from None
     return Response()
@@ -47,7 +47,7 @@ async def remove_policy(call: AdminCall) -> Response:
 
 async def describe_policy(call: AdminCall) -> Response:
     with missing_as(_NO_SUCH_POLICY):
-        policy = await call.store.policy(call.parameter("name"))
+        policy = await call.store.admin.policies.show(call.parameter("name"))
     document = msgspec.Raw(policy.document)
     if call.query.get("v") == "2":
         return json_response({"PolicyName": policy.name, "Policy": document})
@@ -55,16 +55,18 @@ async def describe_policy(call: AdminCall) -> Response:
 
 
 async def list_policies(call: AdminCall) -> Response:
-    return json_response({policy.name: msgspec.Raw(policy.document) for policy in await call.store.policy_list()})
+    return json_response(
+        {policy.name: msgspec.Raw(policy.document) for policy in await call.store.admin.policies.list()}
+    )
 
 
 async def attach(call: AdminCall) -> Response:
-    changed = await _change_attachments(call, call.store.policy_attach)
+    changed = await _change_attachments(call, call.store.admin.users.attach)
     return await call.encrypted_response({"policiesAttached": changed})
 
 
 async def detach(call: AdminCall) -> Response:
-    changed = await _change_attachments(call, call.store.policy_detach)
+    changed = await _change_attachments(call, call.store.admin.users.detach)
     return await call.encrypted_response({"policiesDetached": changed})
 
 
@@ -88,7 +90,7 @@ async def replace_attachments(call: AdminCall) -> Response:
         raise S3Error("InvalidArgument", "The parameter policyName is missing")
     user = call.parameter("userOrGroup")
     policies = [name.strip() for name in names.split(",") if name.strip()]
-    await _naming_what_is_missing(call, user, call.store.user_set(user, policies=policies))
+    await _naming_what_is_missing(call, user, call.store.admin.users.set(user, policies=policies))
     return Response()
 
 
@@ -98,7 +100,7 @@ async def _naming_what_is_missing(call: AdminCall, user: str, change: Awaitable[
         return await change
     except errors.NotFound as error:
         with missing_as(NO_SUCH_USER):
-            await call.store.user(user)
+            await call.store.admin.users.show(user)
         raise AdminError(404, _NO_SUCH_POLICY, error.detail) from None
 
 
@@ -109,7 +111,7 @@ async def list_attachments(call: AdminCall) -> Response:
     lists_all = not (wanted_users or wanted_policies or call.values("group"))
     by_user = []
     by_policy = dict[str, list[str]]()
-    for user in await call.store.user_list():
+    for user in await call.store.admin.users.list():
         if user.name in wanted_users and user.policies:
             by_user.append({"user": user.name, "policies": user.policies})
         for policy in user.policies:

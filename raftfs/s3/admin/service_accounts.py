@@ -47,7 +47,7 @@ async def add_account(call: AdminCall) -> Response:
     secret = body.secret_key or make_s3_secret()
     try:
         with missing_as(NO_SUCH_USER):
-            account = await call.store.service_account_create(
+            account = await call.store.admin.service_accounts.create(
                 body.access_key or secrets.token_hex(10).upper(),
                 secret,
                 parent=body.target_user or call.access_key,
@@ -67,10 +67,10 @@ async def update_account(call: AdminCall) -> Response:
     body = await call.read_encrypted_json(_AccountChanges)
     with missing_as(_NO_SUCH_ACCOUNT):
         if body.new_expiration is not None:
-            current = _expiration(await call.store.service_account(name))
+            current = _expiration(await call.store.admin.service_accounts.show(name))
             if max(body.new_expiration, _NO_EXPIRY).replace(microsecond=0) != current:
                 raise S3Error("NotImplemented", "The expiry of a service account cannot be changed: create it again")
-        await call.store.service_account_update(
+        await call.store.admin.service_accounts.set(
             name,
             secret=body.new_secret_key or None,
             policy=_policy_text(body.new_policy),
@@ -83,14 +83,14 @@ async def update_account(call: AdminCall) -> Response:
 
 async def remove_account(call: AdminCall) -> Response:
     with missing_as(_NO_SUCH_ACCOUNT):
-        await call.store.service_account_delete(call.parameter("accessKey"))
+        await call.store.admin.service_accounts.delete(call.parameter("accessKey"))
     return Response(status=204)
 
 
 async def describe_account(call: AdminCall) -> Response:
     """The response has the fields of both ``info-service-account`` and the newer ``info-access-key``."""
     with missing_as(_NO_SUCH_ACCOUNT):
-        account = await call.store.service_account(call.parameter("accessKey"))
+        account = await call.store.admin.service_accounts.show(call.parameter("accessKey"))
     details = {"policy": account.policy or "", "userType": "Service Account", "userProvider": "builtin"}
     return await call.encrypted_response(_account_json(account) | details)
 
@@ -99,7 +99,7 @@ async def list_accounts(call: AdminCall) -> Response:
     parent = call.query.get_text("user") or call.access_key
     _require_access_to(call, [parent])
     with missing_as(NO_SUCH_USER):
-        accounts = await call.store.service_account_list(parent)
+        accounts = await call.store.admin.service_accounts.list(parent)
     return await call.encrypted_response({"accounts": list(map(_account_json, accounts))})
 
 
@@ -108,10 +108,10 @@ async def list_accounts_by_parent(call: AdminCall) -> Response:
     list_type = call.query.get_text("listType")
     if list_type == "sts-only":
         raise S3Error("NotImplemented", "Sessions are not listed here: use `raftfs token list`")
-    accounts = await call.store.service_account_list()
+    accounts = await call.store.admin.service_accounts.list()
     parents = call.values("users") or [call.access_key]
     if call.query.get("all") == "true" and call.is_admin:
-        parents += [user.name for user in await call.store.user_list()]
+        parents += [user.name for user in await call.store.admin.users.list()]
         parents += [account.parent for account in accounts]
     _require_access_to(call, parents)
     by_parent: dict[str, list[dict[str, Any]]] = {parent: [] for parent in parents}

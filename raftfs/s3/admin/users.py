@@ -23,29 +23,29 @@ async def add_user(call: AdminCall) -> Response:
     """Create a user, or replace its secret and status. It keeps its policies."""
     name = call.parameter("accessKey")
     body = await call.read_encrypted_json(_NewUser)
-    await call.store.user_set(name, secret=body.secret_key, enabled=parse_status(body.status or "enabled"))
+    await call.store.admin.users.set(name, secret=body.secret_key, enabled=parse_status(body.status or "enabled"))
     return Response()
 
 
 async def set_status(call: AdminCall) -> Response:
     with missing_as(NO_SUCH_USER):
-        await call.store.user_set(call.parameter("accessKey"), enabled=parse_status(call.parameter("status")))
+        await call.store.admin.users.set(call.parameter("accessKey"), enabled=parse_status(call.parameter("status")))
     return Response()
 
 
 async def remove_user(call: AdminCall) -> Response:
     with missing_as(NO_SUCH_USER):
-        await call.store.user_delete(call.parameter("accessKey"))
+        await call.store.admin.users.delete(call.parameter("accessKey"))
     return Response()
 
 
 async def describe_user(call: AdminCall) -> Response:
     with missing_as(NO_SUCH_USER):
-        return json_response(_user_json(await call.store.user(call.parameter("accessKey"))))
+        return json_response(_user_json(await call.store.admin.users.show(call.parameter("accessKey"))))
 
 
 async def list_users(call: AdminCall) -> Response:
-    return await call.encrypted_response({user.name: _user_json(user) for user in await call.store.user_list()})
+    return await call.encrypted_response({user.name: _user_json(user) for user in await call.store.admin.users.list()})
 
 
 def parse_status(text: str) -> bool:

@@ -107,7 +107,7 @@ class AccessKeyCache:
         if not self._has_credentials:
             self.nodes_check_tokens = nodes_check_keys
         elif self._auth_checked_s is None or now_s - self._auth_checked_s >= _REFRESH_S:
-            self.nodes_check_tokens = (await self.gateway_store.whoami()).name is not None
+            self.nodes_check_tokens = (await self.gateway_store.auth.whoami()).name is not None
             self._auth_checked_s = now_s
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()

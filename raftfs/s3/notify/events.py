@@ -61,7 +61,7 @@ async def _delete_marker_id(
     if not settings.is_versioned or path.endswith("/"):
         return None
     try:
-        removals = (await store.history(path, limit=2, before=after + 1)).removals
+        removals = (await store.history.list(path, limit=2, before=after + 1)).removals
     except errors.InvalidPath:  # renaming an ancestor has made the path too long to query
         return None
     for removal in removals:  # newest first

@@ -119,7 +119,7 @@ class _DeliverySession:
 
     async def _skip_to_current_revision(self) -> None:
         """Resume at the current revision, because the pending changes have been pruned from the history."""
-        old, now = self._position, await self._notifier.store.bookmark()
+        old, now = self._position, await self._notifier.store.history.bookmark()
         self._position = DeliveryPosition(old.cluster, now.revision, timeline=now.timeline)
         await self._save_position()
         log.error(

@@ -59,10 +59,10 @@ class DeliveryPositionFile:
             stored, version = await self._read()
             if stored is not None and stored.cluster == cluster and self._read_only_revision <= stored.revision:
                 with suppress(errors.Diverged):
-                    await self._store.bookmark(stored.bookmark)
+                    await self._store.history.bookmark(stored.bookmark)
                     self._write_was_rejected = False
                     return stored
-            now = await self._store.bookmark()
+            now = await self._store.history.bookmark()
             self._read_only_revision = min(
                 self._read_only_revision, now.revision
             )  # a rollback lowers the current revision

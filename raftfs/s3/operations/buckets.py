@@ -112,7 +112,7 @@ async def create_bucket(call: S3Call) -> Response:
         entry = await call.for_lookups().store.stat(call.bucket_path)
         if entry.type != "directory":
             raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
-        if wants_lock and await call.store.object_lock_config(call.bucket_path) is None:
+        if wants_lock and await call.store.admin.retention.show(call.bucket_path) is None:
             raise S3Error(
                 "BucketAlreadyOwnedByYou", "The bucket exists without object lock. Enable versioning for it, then use "
                 "PutObjectLockConfiguration", BucketName=call.bucket,
@@ -205,7 +205,7 @@ async def _configure(call: S3Call, **setting: Unpack[BucketChanges]) -> None:
     directory = await stat_bucket(call)
     try:
         try:
-            await call.store.set_bucket(call.bucket, **setting)
+            await call.store.buckets.set(call.bucket, **setting)
         except errors.UpgradeUnfinished:
             (name,) = setting
             await format5_versions.configure_bucket(call, directory, name, _to_configuration(setting))
@@ -300,7 +300,7 @@ async def put_ownership_controls(call: S3Call) -> Response:
     if ownership == public_access.OWNER_ENFORCED:
         if await public_access.is_public_path(call, call.bucket_path):
             raise S3Error("InvalidBucketAclWithObjectOwnership")
-        for each in await call.store.shares():
+        for each in await call.store.shares.list():
             if (
                 each.type == "public"
                 and each.listing

@@ -20,7 +20,7 @@ async def describe_bucket(call: S3Call) -> Bucket | None:
     """Return the bucket as the other interfaces show it, or None if the nodes are too old for that. This uses the
     gateway's token, so authorize the request first."""
     try:
-        return await call.gateway_store.bucket(call.bucket)
+        return await call.gateway_store.buckets.show(call.bucket)
     except errors.UpgradeUnfinished:
         return None
     except errors.NotFound:
@@ -33,7 +33,7 @@ async def find_all(call: S3Call) -> list[ShareEntry]:
     if bucket is not None and not (bucket.public or bucket.is_public):  # the list of shares can be long
         return []
     found = []
-    for share in await call.gateway_store.shares():
+    for share in await call.gateway_store.shares.list():
         is_acl = share.path == call.bucket_path and share.listing and not share.policy
         if share.type == "public" and (is_acl or share.path == paths.ROOT):
             found.append(share)
@@ -59,7 +59,7 @@ async def end(call: S3Call, shares: list[ShareEntry]) -> None:
     for share in shares:
         if share.path != paths.ROOT:
             with suppress(errors.NotFound):
-                await call.store.unshare(share.name)
+                await call.store.shares.delete(share.name)
     if await select_effective(call, [share for share in shares if share.path == paths.ROOT]):
         raise S3Error(
             "InvalidBucketState",

@@ -40,7 +40,7 @@ async def delete_bucket(call: S3Call) -> Response:
     """Delete a bucket with its contents, in one change."""
     await _reject_if_lock_is_enabled(call)
     try:
-        await call.store.delete_bucket(call.bucket, force=True)
+        await call.store.buckets.delete(call.bucket, force=True)
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     return Response(status=204)
@@ -65,7 +65,7 @@ async def delete_key_and_prefix(call: S3Call) -> Response:
 async def _reject_if_lock_is_enabled(call: S3Call) -> None:
     """As on MinIO. The nodes would stop at the first locked version, and leave the deletion half done."""
     path = call.path if call.key else call.bucket_path  # a key may have access to only a part of the bucket
-    if await call.for_lookups().store.object_lock_config(path) is not None:
+    if await call.for_lookups().store.admin.retention.show(path) is not None:
         raise S3Error("InvalidRequest", f"{FORCE_DELETE} is not allowed in a bucket with object lock")
 
 

@@ -13,7 +13,7 @@ async def share_version(call: S3Call, revision: FileRevision) -> None:
     if await is_public_path(call, paths.split(call.path)[0]):
         return
     try:
-        await call.store.share(call.path, public=True, revision=revision)
+        await call.store.shares.create(call.path, public=True, revision=revision)
     except (errors.NotFound, errors.PreconditionFailed):
         pass  # another client has replaced or removed it
     except errors.AlreadyExists as error:

@@ -56,7 +56,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
 async def _version_at(call: S3Call, path: str, revision: int) -> Version | None:
     """Return the newest version of ``path`` up to ``revision``, if it is a file."""
     try:
-        newest = (await call.store.history(path, limit=1, before=StoreRevision(revision + 1))).versions
+        newest = (await call.store.history.list(path, limit=1, before=StoreRevision(revision + 1))).versions
     except errors.RaftfsError as error:
         raise to_s3_error(error) from None
     return newest[0] if newest and newest[0].type == "file" else None
@@ -91,7 +91,7 @@ async def _forget_unless_locked(
     try:
         for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
             batch = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
-            done = await call.store.forget(path, batch, if_match=current, bypass_governance=bypass)
+            done = await call.store.history.delete(path, batch, if_match=current, bypass_governance=bypass)
             outcomes |= {ids[revision]: False for revision in done.versions}
             outcomes |= {ids[revision]: True for revision in done.removals}
     except (errors.ObjectLocked, errors.Forbidden) as error:  # Forbidden: the caller may not bypass a retention

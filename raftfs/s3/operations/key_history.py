@@ -96,7 +96,7 @@ async def iter_key_history(
     seen = set[int | str]()
     while True:
         try:
-            page = await call.store.history(path, limit=page_size, before=before)
+            page = await call.store.history.list(path, limit=page_size, before=before)
         except RaftfsError as error:
             raise to_s3_error(error) from None
         files = VersionList(

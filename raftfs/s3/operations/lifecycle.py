@@ -39,7 +39,7 @@ async def delete_lifecycle(call: S3Call) -> Response:
 
 async def _reject_remaining_rules(call: S3Call) -> None:
     """Raise S3Error if a subdirectory has enabled rules. The client cannot see them, and expects nothing to expire."""
-    for directory in await call.gateway_store.lifecycle_list():
+    for directory in await call.gateway_store.admin.lifecycle.list():
         is_below = directory.path.startswith(f"{call.bucket_path}/")
         if is_below and any(rule.enabled for rule in directory.rules):
             raise S3Error(
@@ -52,12 +52,12 @@ async def _reject_remaining_rules(call: S3Call) -> None:
 async def _load_rules(call: S3Call) -> list[LifecycleRule]:
     await call.require_bucket()  # a node of an older release reports no rules for any path
     with _translate_missing_bucket(call):
-        return (await call.for_lookups().store.lifecycle(call.bucket_path)).rules
+        return (await call.for_lookups().store.admin.lifecycle.show(call.bucket_path)).rules
 
 
 async def _store_rules(call: S3Call, rules: Sequence[LifecycleRule]) -> None:
     with _translate_missing_bucket(call):
-        await call.store.set_lifecycle(call.bucket_path, rules)
+        await call.store.admin.lifecycle.set(call.bucket_path, rules)
 
 
 @contextmanager

@@ -74,8 +74,8 @@ async def _stream(call: S3Call, subscription: rules.Subscription) -> AsyncGenera
     top = paths.ROOT
     if call.bucket:
         top = directory_for_key_prefix(call.bucket, subscription.prefix.partition("*")[0]) or call.bucket_path
-    with _counting_listener((await call.store.whoami()).name, per_worker(call.settings.listeners_max)):
-        start = await call.store.bookmark()
+    with _counting_listener((await call.store.auth.whoami()).name, per_worker(call.settings.listeners_max)):
+        start = await call.store.history.bookmark()
         async with aclosing(call.store._watch_with_bookmarks(top, start)) as steps:
             position, changes = await anext(steps)
             yield b""
@@ -104,7 +104,7 @@ async def _lines(
             if not rules.matches_event(subscription, event.name):
                 continue
             if grants is None:  # they can change while the client listens
-                grants = (await call.store.whoami()).grants
+                grants = (await call.store.auth.whoami()).grants
             may_read = event.entry is not None and permissions.allows(grants, "get", event.entry.path)
             record = minio_record(event, call.settings.region, _CONFIGURATION_ID, with_metadata=may_read)
             yield msgspec.json.encode({"Records": [record]}) + b"\n"

@@ -24,7 +24,7 @@ _INTEGER_PATTERN: Final = re.compile(r"[+-]?[0-9]{1,100}")
 
 async def get_configuration(call: S3Call) -> Response:
     await call.require_bucket()
-    config = await call.for_lookups().store.object_lock_config(call.bucket_path)
+    config = await call.for_lookups().store.admin.retention.show(call.bucket_path)
     if config is None:
         raise S3Error("ObjectLockConfigurationNotFoundError", BucketName=call.bucket)
     rule: Value = None
@@ -41,7 +41,7 @@ async def put_configuration(call: S3Call) -> Response:
     mode, period = (None, {}) if rule is None else parse_default_retention(rule)
     if read_setting((await stat_bucket(call)).metadata, "versioning") != "Enabled":
         raise S3Error("InvalidBucketState", "Object lock requires versioning. Enable versioning for the bucket first")
-    await call.store.set_object_lock_config(call.bucket_path, mode, days=period.get("Days"), years=period.get("Years"))
+    await call.store.admin.retention.enable(call.bucket_path, mode, days=period.get("Days"), years=period.get("Years"))
     return Response()
 
 
@@ -85,7 +85,9 @@ async def put_retention(call: S3Call) -> Response:
     entry = await stat_object(call.for_lookups())
     if not call.is_directory_key:
         bypass = lock_headers.wants_bypass(call.request)
-        await call.store.set_retention(call.path, mode, until_ms, revision=entry.revision, bypass_governance=bypass)
+        await call.store.admin.retention.set(
+            call.path, mode, until_ms, revision=entry.revision, bypass_governance=bypass
+        )
     elif mode is not None:
         raise directory_lock_error()
     return Response(headers=await call.version_header(entry))
@@ -103,7 +105,7 @@ async def put_legal_hold(call: S3Call) -> Response:
         raise S3Error("MalformedXML", "Status must be ON or OFF")
     entry = await stat_object(call.for_lookups())
     if not call.is_directory_key:
-        await call.store.set_legal_hold(call.path, status == "ON", revision=entry.revision)
+        await call.store.admin.retention.hold(call.path, status == "ON", revision=entry.revision)
     elif status == "ON":
         raise directory_lock_error()
     return Response(headers=await call.version_header(entry))

@@ -44,7 +44,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
     if not settings.stores_version_ids:
         return await format5_versions.find_version(call, path, version, settings)
     try:
-        found = await call.store.find_version(path, version)
+        found = await call.store.history.show(path, version)
     except RaftfsError as error:
         raise to_s3_error(error) from None
     return None if found is None else next(select_visible_entries(settings, [found], set()))

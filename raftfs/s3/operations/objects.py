@@ -374,7 +374,7 @@ async def delete_tagging(call: S3Call) -> Response:
 async def _tag_noncurrent_version(call: S3Call, tags: dict[str, str]) -> None:
     if not (await call.bucket_settings_for(call.bucket_path)).stores_version_ids:
         raise not_implemented_error("changing tags of an old version before data format 6")
-    await call.store.tag_version(call.path, call.request.query.get_text("versionId"), tags)
+    await call.store.history.tag(call.path, call.request.query.get_text("versionId"), tags)
 
 
 async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int) -> Response:

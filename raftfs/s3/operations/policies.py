@@ -24,7 +24,7 @@ from raftfs.s3.protocol.errors import S3Error
 
 async def get_policy(call: S3Call) -> Response:
     await call.require_bucket()
-    document = await call.store.bucket_policy(call.bucket)
+    document = await call.store.buckets.show_policy(call.bucket)
     if call.request.is_from_minio_client:
         document = await _with_covering_shares(call, document, await covering_shares.find_all(call))
     if document is None:
@@ -42,7 +42,7 @@ async def _with_covering_shares(call: S3Call, document: str | None, shares: list
 async def get_policy_status(call: S3Call) -> Response:
     """Report whether the bucket is public, as ``raftfs bucket show`` does."""
     await call.require_bucket()
-    document = await call.store.bucket_policy(call.bucket)  # the nodes authorize this
+    document = await call.store.buckets.show_policy(call.bucket)  # the nodes authorize this
     bucket = await covering_shares.describe_bucket(call)
     if bucket is not None:
         is_public = bucket.is_public
@@ -87,10 +87,10 @@ async def put_policy(call: S3Call) -> Response:
             await _reject_ineffective_edit(call, document, access, covering)
             _reject_copy_that_outlasts_share(call, document, access, covering)
         except S3Error:
-            await call.store.bucket_policy(call.bucket)  # authorizes the key: the error reveals the policy
+            await call.store.buckets.show_policy(call.bucket)  # authorizes the key: the error reveals the policy
             raise
     try:
-        await call.store.set_bucket_policy(call.bucket, document)
+        await call.store.buckets.set_policy(call.bucket, document)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     await covering_shares.end(call, [one for one in covering if not access.covers_bucket(with_listing=one.listing)])
@@ -102,14 +102,14 @@ async def _reject_ineffective_edit(
 ) -> None:
     """``mc anonymous set none`` removes the statements for exactly its prefix, and writes the others back. Raise
     S3Error if it has removed nothing from a policy that shows public shares, which would all stay in effect."""
-    stored = await call.gateway_store.bucket_policy(call.bucket)
+    stored = await call.gateway_store.buckets.show_policy(call.bucket)
     shown = await _with_covering_shares(call, stored, covering)
     if shown is None or supported_access(shown, call.bucket) != access:
         return
     if shown != stored:
         is_ineffective = COVERING_SHARE_SID in document  # ``set download`` writes statements of its own
     else:
-        shares = await call.gateway_store.shares()
+        shares = await call.gateway_store.shares.list()
         is_ineffective = not any(one.policy and one.path == call.bucket_path for one in shares)
     if is_ineffective:
         raise S3Error(
@@ -141,8 +141,8 @@ def _way_to_end_shares(call: S3Call) -> str:
 async def delete_policy(call: S3Call) -> Response:
     """As on AWS, the ACL outlasts a policy. Without a policy, the request can only be meant to end public access."""
     await call.require_bucket()
-    ends_all = call.request.is_from_minio_client or await call.gateway_store.bucket_policy(call.bucket) is None
-    await call.store.set_bucket_policy(call.bucket, None)
+    ends_all = call.request.is_from_minio_client or await call.gateway_store.buckets.show_policy(call.bucket) is None
+    await call.store.buckets.set_policy(call.bucket, None)
     if ends_all:
         await covering_shares.end(call, await covering_shares.find_all(call))
     return Response(status=204)
@@ -151,14 +151,14 @@ async def delete_policy(call: S3Call) -> Response:
 async def remove_public_access(call: S3Call) -> None:
     """Remove the ACL and the policy of a bucket's name, so that a new bucket does not inherit them."""
     with suppress(errors.Forbidden, errors.UpgradeUnfinished):
-        await call.store.set_bucket_policy(call.bucket, None)
+        await call.store.buckets.set_policy(call.bucket, None)
     await public_access.remove_public_share(call, call.bucket_path)
 
 
 async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:
     """Return True if the bucket's policy allows anonymous GetBucketLocation requests."""
     try:
-        document = await gateway_store.bucket_policy(call.bucket)
+        document = await gateway_store.buckets.show_policy(call.bucket)
         is_allowed = document is not None and parse_policy(document, call.bucket).reveals_location
         return is_allowed and not await _is_policy_suspended(call)
     except (errors.Forbidden, errors.UpgradeUnfinished, ValueError):

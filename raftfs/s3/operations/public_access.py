@@ -74,7 +74,7 @@ async def make_bucket_public(call: S3Call) -> None:
     if await is_public_path(call, call.bucket_path):
         return
     try:
-        await call.store.share(call.bucket_path, public=True)
+        await call.store.shares.create(call.bucket_path, public=True)
     except errors.NotFound:
         pass  # another client has removed it
     except errors.AlreadyExists as error:
@@ -102,7 +102,7 @@ async def remove_public_share(call: S3Call, path: str) -> None:
     """Remove the public share of exactly this path, if there is one. This does nothing for a client that may not write
     to the path, so callers must check the result, or also make a change that requires that permission."""
     try:
-        await call.store.unshare(public_share_name(path))
+        await call.store.shares.delete(public_share_name(path))
     except (errors.NotFound, errors.Forbidden, errors.NoSuchRoute):
         pass  # without writer:/, revoking a share that does not exist is forbidden
     except RaftfsError as error:

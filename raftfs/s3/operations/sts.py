@@ -136,7 +136,7 @@ async def _assume_role(parameters: S3Query, store: AsyncClient) -> xml.Value:
     _reject_parameters(parameters, ("policyarns",), "pass the document as Policy")
     _reject_parameters(parameters, ("serialnumber", "tokencode"), "there is no multi-factor authentication")
     duration_s = _parse_duration_s(parameters, limits.TEMPORARY_KEY_S_MAX)
-    key = await store.temporary_key_create(duration_s, await _session_grants(parameters))
+    key = await store.auth.create_temporary_key(duration_s, await _session_grants(parameters))
     return {
         "Credentials": _credentials(key.name, key.secret, key.expires_ms),
         "AssumedRoleUser": _assumed_role_user(parameters, key.name, "raftfs"),
@@ -161,7 +161,7 @@ async def _assume_role_with_web_identity(parameters: S3Query, store: AsyncClient
     _reject_parameters(parameters, unsupported, "the cluster's bindings determine the permissions")
     if not (jwt := parameters.get_text("WebIdentityToken").strip()):
         raise _StsError("MissingParameter", "The request has no WebIdentityToken")
-    key = await store.sign_in_with_jwt(jwt, expires_s=_parse_duration_s(parameters, limits.SESSION_S_MAX), s3=True)
+    key = await store.auth.login_with_jwt(jwt, expires_s=_parse_duration_s(parameters, limits.SESSION_S_MAX), s3=True)
     assert key.expires_ms is not None, "every session expires"
     provider, _, subject = (key.person or "").partition(":")
     return {

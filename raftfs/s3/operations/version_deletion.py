@@ -39,7 +39,9 @@ async def purge_versions(call: S3Call, path: str, versions: Mapping[str, DeleteC
 
 async def _forget_unless_locked(call: S3Call, path: str, ids: Sequence[str]) -> dict[str, bool | S3Error]:
     try:
-        done = await call.store.forget(path, version_ids=ids, bypass_governance=lock_headers.wants_bypass(call.request))
+        done = await call.store.history.delete(
+            path, version_ids=ids, bypass_governance=lock_headers.wants_bypass(call.request)
+        )
         return {**dict.fromkeys(done.version_ids, False), **dict.fromkeys(done.marker_ids, True)}
     except (errors.ObjectLocked, errors.Forbidden) as error:  # Forbidden: the caller may not bypass a retention
         if len(ids) == 1:
@@ -47,7 +49,7 @@ async def _forget_unless_locked(call: S3Call, path: str, ids: Sequence[str]) -> 
     # One locked version fails the whole command. The newest goes last, so that no other briefly becomes current.
     positions = dict[str, int]()
     for version_id in ids:
-        if (found := await call.store.find_version(path, version_id)) is not None:
+        if (found := await call.store.history.show(path, version_id)) is not None:
             positions[version_id] = first_visible_revision(found)
     outcomes: dict[str, bool | S3Error] = {}
     for version_id in sorted(positions, key=positions.__getitem__):
@@ -58,21 +60,23 @@ async def _forget_unless_locked(call: S3Call, path: str, ids: Sequence[str]) -> 
 async def _forget_null_version(call: S3Call, path: str, condition: DeleteCondition) -> dict[str, bool]:
     """Delete the null version if it meets ``condition``. Unlike other versions, a write can replace it at any time."""
     bypass = lock_headers.wants_bypass(call.request)
-    while (found := await call.store.find_version(path, NULL_ID)) is not None:
+    while (found := await call.store.history.show(path, NULL_ID)) is not None:
         condition.check(found if isinstance(found, Version) else None)
         if isinstance(found, Version) and found.until is None:
             with suppress(errors.PreconditionFailed):
-                await call.store.forget(path, version_ids=NULL_ID, if_match=found.revision, bypass_governance=bypass)
+                await call.store.history.delete(
+                    path, version_ids=NULL_ID, if_match=found.revision, bypass_governance=bypass
+                )
                 return {NULL_ID: False}
             continue
         # No revision of the current file protects a noncurrent version, so name its entries by their own revisions.
         position = first_visible_revision(found)
         older: Version | Removal | None = found
         while older is not None and first_visible_revision(older) <= position:
-            done = await call.store.forget(path, older.revision, bypass_governance=bypass)
+            done = await call.store.history.delete(path, older.revision, bypass_governance=bypass)
             if not (done.versions or done.removals):
                 break
-            older = await call.store.find_version(path, NULL_ID)
+            older = await call.store.history.show(path, NULL_ID)
         return {NULL_ID: not isinstance(found, Version)}
     return {}
 

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 def public_members(cls: type) -> dict[str, typing.Any]:
-    return {name: getattr(cls, name) for name in dir(cls) if not name.startswith("_")}
+    return {name: member for name, member in inspect.getmembers(cls, inspect.isroutine) if not name.startswith("_")}
 
 
 def test_both_clients_have_the_same_calls() -> None:

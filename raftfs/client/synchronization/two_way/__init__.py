@@ -1,4 +1,4 @@
-"""``sync_both``: bidirectional sync between a local directory and a directory in the store.
+"""``sync.both``: bidirectional sync between a local directory and a directory in the store.
 
 A local ``record`` lists the files as of the last run, which shows which side has changed or deleted a file.
 ``rollback`` validates the record against the store's history, ``plan`` compares both sides with it, ``guards`` rejects

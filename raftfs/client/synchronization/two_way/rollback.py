@@ -16,6 +16,7 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
+from raftfs.client.api.history import History
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote_tree
 from raftfs.client.synchronization.two_way.folder import file_fingerprint
@@ -36,15 +37,16 @@ class SyncRecordValidator:
         """List the remote directory, and move the record's bookmark to that listing. Files that the store's history
         does not confirm are removed from the record. Raises Diverged if the store is rolled back during this call."""
         try:
-            now = await self._client.bookmark(record.bookmark)
+            now = await History(self._client).bookmark(record.bookmark)
         except Diverged:
             record.reset(has_diverged=True)
-            now = await self._client.bookmark()
+            now = await History(self._client).bookmark()
         stored, _ = await list_remote_tree(self._client, self._top, missing_ok=True, revision=now.revision)
         confirmed = 0 if record.timeline is None else record.revision
         unconfirmed = {name: known for name, known in record.files.items() if known.revision > confirmed}
         await self._forget_rolled_back_versions(record, unconfirmed, stored, now)
-        await self._client.bookmark(now)  # proves that all responses came from the history that leads to ``now``
+        # Proves that all responses came from the history that leads to ``now``.
+        await History(self._client).bookmark(now)
         record.set_bookmark(now)
         return stored
 
@@ -52,7 +54,7 @@ class SyncRecordValidator:
         """After a sync run, move the record's bookmark past the run's changes and add the remote directories that it
         ``created``. Raises Diverged if the store has lost those changes or the state that the run was based on."""
         before = record.bookmark
-        now = await self._client.bookmark(before)
+        now = await History(self._client).bookmark(before)
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
         if now.timeline is not None and now.timeline == before.timeline and now.revision >= max(sent, default=0):
             record.set_bookmark(now)
@@ -107,7 +109,7 @@ class SyncRecordValidator:
         """Return a revision of the store at which the path held the version ``known``, if it ever did."""
         before = None
         while True:
-            page = await self._client.history(paths.join(self._top, name), before=before)
+            page = await History(self._client).list(paths.join(self._top, name), before=before)
             for version in page.versions:
                 if version.revision == known.revision:
                     return version.at

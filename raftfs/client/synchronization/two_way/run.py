@@ -1,4 +1,4 @@
-"""One run of ``sync_both``: compares, checks the guards, applies the plan and saves the record."""
+"""One run of ``sync.both``: compares, checks the guards, applies the plan and saves the record."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import msgspec
 from raftfs import paths
 from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
+from raftfs.client.api.history import History
 from raftfs.client.api.transfer import BothSummary
 from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
@@ -63,7 +64,7 @@ async def sync_two_way(
 
 
 class _TwoWayRun:
-    """One run of ``sync_both``. Names are relative to the sync roots."""
+    """One run of ``sync.both``. Names are relative to the sync roots."""
 
     def __init__(
         self, client: FileTransferMixin, local: Path, top: str, concurrency: int, state: Path,
@@ -176,7 +177,8 @@ class _TwoWayRun:
         plan = self._plan
         await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
         if plan.remove_local or plan.remove_remote:
-            await self._client.bookmark(self._record.bookmark)  # hashing the local files may have taken a long time
+            # Hashing the local files may have taken a long time.
+            await History(self._client).bookmark(self._record.bookmark)
         await asyncio.to_thread(local.apply_removals)
         entries = [plan.stored[name] for name in sorted(plan.remove_remote)]
         removed = {*await remove_remote_entries(self._client, entries, self._top)}
@@ -239,9 +241,9 @@ class _TwoWayRun:
                 changed_ns={entry.path: entry_mtime_ns(entry) for entry in entries.values()},
             )  # fmt: skip
         except (NotFound, InvalidRequest):
-            await self._client.bookmark(self._record.bookmark)  # a rollback is the likely cause
+            await History(self._client).bookmark(self._record.bookmark)  # a rollback is the likely cause
             raise
-        await self._client.bookmark(self._record.bookmark)  # otherwise the data could be from another history
+        await History(self._client).bookmark(self._record.bookmark)  # otherwise the data could be from another history
         for name, entry in entries.items():
             await asyncio.to_thread(local.install_download, name, entry, staged[entry.path])
 

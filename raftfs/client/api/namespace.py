@@ -1,0 +1,135 @@
+"""``Namespace`` and ``call``, with which a method such as ``fs.snapshots.create`` is written once for both clients."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Coroutine, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, Self, TypeVar, overload
+
+from pydantic import BaseModel
+
+from raftfs.client.api.listing import ListingMixin
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import Model, read_response
+from raftfs.compatibility.earlier_methods import add_method
+from raftfs.compatibility.earlier_names import EarlierAsyncNames, EarlierBlockingNames
+from raftfs.errors import NoSuchRoute, UpgradeUnfinished
+from raftfs.models import ClusterStatus
+
+C = TypeVar("C", covariant=True)
+P = ParamSpec("P")
+T = TypeVar("T")
+
+CALLS: list[Call[..., Any]] = []
+"""The methods of all namespaces, from which the blocking client derives its own."""
+
+
+class Namespace(Generic[C]):
+    """A group of methods of the client ``C``. They always run on a namespace of the asynchronous client."""
+
+    __slots__ = ("__dict__", "_client")
+    _client: ListingMixin
+    _upgrade_advice: ClassVar[str | None] = None  # the error message if the server is too old to have the routes
+
+    def __init__(self, client: C) -> None:
+        self._client = client  # type: ignore[assignment]
+        # A client that stored its namespaces would be in a reference cycle, and stay open after it is dropped. It
+        # stores only their attributes, so that a patch of ``fs.snapshots.create`` lasts.
+        self.__dict__ = vars(client).setdefault(f"_attributes_of_{type(self).__name__}", {})
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._client,)
+
+    async def _get(self, target: str, model: type[Model], timeout: float | None, /, **query: object) -> Model:
+        """Send a GET. Query parameters that are None are omitted."""
+        given = {name: str(value) for name, value in query.items() if value is not None}
+        return await self._fetch(Request("GET", target, query=given, timeout_s=timeout), model)
+
+    async def _get_if_supported(
+        self, format: int, feature: str, target: str, model: type[Model], timeout: float | None, /, **query: object
+    ) -> Model | None:
+        """Like ``_get``, but return None if the cluster is older than the data format that introduced a feature."""
+        try:
+            return await Namespace(self._client)._get(target, model, timeout, **query)  # without upgrade advice
+        except NoSuchRoute:
+            await self._require_format_below(format, feature, timeout)
+            return None
+
+    async def _require_format_below(self, format: int, feature: str, timeout: float | None) -> None:
+        """After NoSuchRoute, make sure that the cluster lacks a feature. An older frontend does not know its routes
+        either, but the cluster behind it may use the feature."""
+        status = await self._get("/v1/cluster", ClusterStatus, timeout)
+        if (status.format or 0) >= format:
+            raise UpgradeUnfinished(f"the frontend is too old to report {feature}: upgrade it") from None
+
+    async def _write(
+        self, method: str, target: str, body: BaseModel | Mapping[str, Any], model: type[Model], timeout: float | None
+    ) -> Model:
+        return await self._fetch(json_request(method, target, body, timeout), model)
+
+    async def _delete(self, target: str, timeout: float | None, query: Mapping[str, str] | None = None) -> None:
+        with advising_upgrade(self._upgrade_advice):
+            await self._client._send_delete(target, timeout, query=query)
+
+    async def _fetch(self, request: Request, model: type[Model]) -> Model:
+        with advising_upgrade(self._upgrade_advice):
+            return await self._client._fetch_json(request, model)
+
+    async def _send(self, request: Request) -> None:
+        with advising_upgrade(self._upgrade_advice):
+            await self._client._transport.send(request, read_response)
+
+
+@contextmanager
+def advising_upgrade(advice: str | None) -> Iterator[None]:
+    """Report an unknown route as UpgradeUnfinished with this message, unless it is None."""
+    try:
+        yield
+    except NoSuchRoute:
+        if advice is None:
+            raise
+        raise UpgradeUnfinished(advice, outcome="not_applied") from None
+
+
+class Call(Generic[P, T]):
+    """A method of a namespace. It resolves to the client's method ``client_name``, which is blocking or asynchronous
+    like that client, and which a subclass may have overridden."""
+
+    def __init__(self, function: Callable[..., Coroutine[Any, Any, T]], was: str | None) -> None:
+        self.function = function
+        self.client_name = was or f"_{function.__qualname__.replace('.', '_')}"
+
+    def __set_name__(self, namespace: type[Namespace[Any]], name: str) -> None:
+        function = self.function
+
+        @functools.wraps(function)
+        def start(client: object, /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, T]:
+            return function(namespace(client), *args, **kwargs)
+
+        @functools.wraps(function)
+        async def run(client: object, /, *args: Any, **kwargs: Any) -> T:
+            return await start(client, *args, **kwargs)
+
+        self.namespace = namespace
+        self.start = start  # unlike ``run``, it rejects wrong arguments before it is awaited
+        add_method(EarlierAsyncNames, self.client_name, run, namespace)
+        CALLS.append(self)
+
+    @overload
+    def __get__(self, namespace: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, namespace: Namespace[EarlierBlockingNames], owner: type) -> Callable[P, T]: ...
+    @overload
+    def __get__(self, namespace: Namespace[object], owner: type) -> Callable[P, Coroutine[Any, Any, T]]: ...
+
+    def __get__(self, namespace: Namespace[Any] | None, owner: type) -> Any:
+        if namespace is None:
+            return self
+        method = getattr(namespace._client, self.client_name)
+        return method.__call__ if isinstance(method, Namespace) else method  # type: ignore[operator]
+
+
+def call(was: str | None = None) -> Callable[[Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]], Call[P, T]]:
+    """Declare a method of a namespace. ``was``: the name that it had on the client in a release, if any."""
+    return lambda function: Call(function, was)

@@ -1,0 +1,54 @@
+"""The methods of ``fs.snapshots`` that take one request. ``synchronization.methods`` adds ``restore``."""
+
+from __future__ import annotations
+
+import builtins
+
+from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.http.encoding import named_target
+from raftfs.client.time_parsing import Moment
+from raftfs.models import (
+    SnapshotEntry,
+    SnapshotList,
+    SnapshotRequest,
+)
+from raftfs.models.validation import build_model
+from raftfs.revisions import StoreRevision
+
+
+class SnapshotCatalog(Namespace[C]):
+    """Creates, lists and deletes snapshots."""
+
+    @call(was="snapshot_create")
+    async def create(
+        self,
+        name: str,
+        *,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        expires_s: float | None = None,
+        locked: bool = False,
+        timeout: float | None = None,
+    ) -> SnapshotEntry:
+        """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
+        ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
+
+        ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
+        revision exists, its expiry is updated. ``locked``: nobody can delete the snapshot or shorten its lifetime,
+        which can be at most 366 days. Raises AlreadyExists if the name is in use for a different revision, ObjectLocked
+        and Pruned.
+        """
+        resolved = await self._client._resolve_revision(revision, at, timeout)
+        body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s, locked=locked or None)
+        return await self._write("POST", "/v1/snapshots", body, SnapshotEntry, timeout)
+
+    @call(was="snapshot_list")
+    async def list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
+        """Return all snapshots, sorted by name."""
+        return (await self._get("/v1/snapshots", SnapshotList, timeout)).snapshots
+
+    @call(was="snapshot_delete")
+    async def delete(self, name: str, *, timeout: float | None = None) -> None:
+        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound, and
+        ObjectLocked for a locked snapshot."""
+        await self._delete(named_target("snapshots", name), timeout)

@@ -1,0 +1,152 @@
+"""``fs.trash``: deleted files and directories."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from raftfs import limits, paths
+from raftfs.client.api.files import FileOperationsMixin
+from raftfs.client.api.history import History
+from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.http.encoding import quote_path
+from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.time_parsing import Moment
+from raftfs.errors import QuotaExceeded, RaftfsError, TooLarge
+from raftfs.models import (
+    Entry,
+    UndeleteRequest,
+    VersionList,
+)
+from raftfs.models.validation import build_model
+from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
+
+_REQUESTS_AT_ONCE: Final = 16
+
+
+class Trash(Namespace[C]):
+    """Deleted files and directories that the history still retains."""
+
+    _client: FileOperationsMixin
+
+    @call(was="removed")
+    async def list(
+        self,
+        path: StorePath = "/",
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        before: StoreRevision | None = None,
+        timeout: float | None = None,
+    ) -> VersionList:
+        """List the deleted files and directories below a directory (the trash), newest first. For each item in
+        ``versions``, ``ended_ms`` is the time of deletion and ``at`` is the revision to pass to ``restore``.
+
+        A deleted directory is listed as a single entry that includes its contents. A file is omitted if another file
+        was later created at its path; use ``history.list`` to find it. To get the following page, pass a page's
+        ``next`` as ``before``. A page can have fewer than ``limit`` entries, or none. Raises NotFound, NotADirectory.
+        """
+        query = {"removed": "true", "recursive": "true", "limit": limit, "before": before}
+        return await self._get(f"/v1/history{quote_path(path)}", VersionList, timeout, **query)
+
+    @call(was="undelete")
+    async def restore(
+        self,
+        path: StorePath,
+        target: StorePath | None = None,
+        *,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        replace: bool = False,
+        parents: bool = False,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Restore a deleted file, or a deleted directory with its contents, and return its entry. No file contents are
+        transferred.
+
+        - ``target``: the path to restore to. The default is the original path.
+        - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
+        - ``at``: restore ``path`` as it was at this time, as for ``read``.
+        - ``replace``: replace an existing ``target``.
+        - ``parents``: create missing parent directories of ``target``.
+
+        A directory whose history has millions of names is restored entry by entry beside ``target``, and then renamed.
+
+        Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
+        """
+        body = build_model(
+            UndeleteRequest,
+            source=paths.normalize(path),
+            target=None if target is None else paths.normalize(target),
+            revision=await self._client._resolve_revision(revision, at, timeout),
+            replace=replace,
+            parents=parents,
+        )
+        with adding_hints_to_errors(
+            no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
+        ):
+            try:
+                return await self._write("POST", "/v1/undelete", body, Entry, timeout)
+            except QuotaExceeded:
+                raise
+            except TooLarge:
+                if (found := await self._find_deleted_directory(body, timeout)) is None:
+                    raise
+            return await self._restore_stepwise(body, found, timeout)
+
+    async def _find_deleted_directory(self, request: UndeleteRequest, timeout: float | None) -> StoreRevision | None:
+        """Return the revision as of which the request restores a directory; None if it restores none."""
+        revision = request.revision
+        if revision is None:
+            versions = (await History(self._client).list(request.source, timeout=timeout)).versions
+            current = {one.inode for one in versions if one.until is None}
+            revision = next((one.at for one in versions if one.removed or one.inode not in current), None)
+        if revision is None:
+            return None
+        found = await self._client.stat(request.source, revision=StoreRevision(revision), timeout=timeout)
+        return StoreRevision(revision) if found.type == "directory" else None
+
+    async def _restore_stepwise(
+        self, request: UndeleteRequest, revision: StoreRevision, timeout: float | None
+    ) -> Entry:
+        """Restore a directory entry by entry, because its history has too many names for one command.
+
+        The entries are collected in a new directory beside the target, which is then renamed. The target therefore
+        still changes atomically, and a failure leaves it as it was.
+        """
+        client = self._client
+        source = request.source
+        target = request.target or source
+        original = await client.stat(source, revision=revision, timeout=timeout)
+        staging = paths.join(paths.split(target)[0], f"undelete-{secrets.token_hex(8)}")
+        await client.mkdir(staging, parents=request.parents, timeout=timeout)
+        try:
+            if original.metadata:
+                await client.set_metadata(staging, original.metadata, timeout=timeout)
+            batch: list[Entry] = []
+            async for entry in client.list(source, revision=revision, timeout=timeout):
+                batch.append(entry)
+                if len(batch) == _REQUESTS_AT_ONCE:
+                    await self._restore_all(batch, staging, revision, timeout)
+                    batch = []
+            await self._restore_all(batch, staging, revision, timeout)
+            return await client.rename(staging, target, replace=request.replace, timeout=timeout)
+        except RaftfsError:
+            with suppress(RaftfsError):  # the first error is the one to report
+                await client.remove(staging, recursive=True, timeout=timeout)
+            raise
+
+    async def _restore_all(
+        self, entries: Sequence[Entry], directory: str, revision: StoreRevision, timeout: float | None
+    ) -> None:
+        """Wait for all requests even if one fails, so that none outlives the directory."""
+        requests = [
+            self.restore(one.path, paths.join(directory, one.name), revision=revision, timeout=timeout)
+            for one in entries
+        ]
+        for result in await asyncio.gather(*requests, return_exceptions=True):
+            if isinstance(result, BaseException):
+                raise result

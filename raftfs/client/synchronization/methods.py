@@ -1,0 +1,221 @@
+"""``fs.sync`` and ``fs.snapshots``. The modules that do the work are imported on first use: few programs need them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from raftfs import limits, paths
+from raftfs.client.api.file_transfers import FileTransferMixin
+from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.api.omissions import Omissions, OnUnreadable
+from raftfs.client.api.snapshots import SnapshotCatalog
+from raftfs.client.api.transfer import BothSummary, OnError, RestoreSummary, SyncSummary
+from raftfs.client.local import temporary_files
+from raftfs.client.options import Configured, StrPath
+from raftfs.client.progress import ProgressCallback
+from raftfs.client.time_parsing import Moment
+from raftfs.disk import remote_spellings
+from raftfs.errors import InvalidRequest
+from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
+
+
+class Sync(Namespace[C]):
+    """Synchronization of directories, which transfers only their differences."""
+
+    _client: FileTransferMixin
+
+    @call(was="sync_put")
+    async def put(
+        self,
+        local: StrPath,
+        remote: StorePath,
+        *,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        progress: bool | ProgressCallback | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnError | None = None,
+    ) -> SyncSummary:
+        """Synchronize the directory ``remote`` with the local directory ``local`` (one-way). Files are compared by
+        content, and only differences are uploaded. After an error, call it again to resume.
+
+        - ``delete``: delete files and directories that exist only in ``remote``. If part of ``local`` could not be
+          read, nothing is deleted, and the summary lists the skipped deletions in ``kept``.
+        - ``update``: skip files that are newer in ``remote``. The modification times of the local files are stored for
+          this comparison.
+        - ``exclude``: rsync-style patterns for paths to ignore on both sides, such as ``["*.tmp", "/cache/"]``. A
+          pattern that starts with ``+`` and a space includes matching paths instead. The first matching pattern wins.
+        - ``max_delete``: abort if ``delete`` would delete more than this percentage of the files in ``remote``. 100
+          also disables the check for a source that looks like an unmounted disk.
+        - ``dry_run``: change nothing, and return a summary of what would be done.
+
+        ``on_error``, the supported file types and the errors are the same as for ``put_tree``. Also raises Conflict,
+        before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
+        InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
+        """
+        from raftfs.client.local.filters import ExcludeRules
+        from raftfs.client.synchronization import local_sync  # few programs need to hash files
+
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), None, max_delete
+        )
+        return await local_sync.sync_to_store(self._client, Path(local), paths.normalize(remote), options, on_error)
+
+    @call(was="sync_get")
+    async def get(
+        self,
+        remote: StorePath,
+        local: StrPath,
+        *,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        progress: bool | ProgressCallback | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnUnreadable | None = None,
+    ) -> SyncSummary:
+        """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
+        downloaded.
+
+        ``revision`` or ``at`` selects a past state of ``remote``, as for ``read``. The other arguments are the same as
+        for ``sync.put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
+        represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
+        rather than its target, and replaces a link with a real directory if anything below it differs.
+
+        Files that the store cannot provide are reported as by ``get_tree``, and ``delete`` is then skipped.
+        """
+        from raftfs.client.local.filters import ExcludeRules
+        from raftfs.client.synchronization import local_sync
+
+        local = remote_spellings.require_local_destination(local)
+        resolved = await self._client._resolve_revision(revision, at)
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
+        )
+        omissions = Omissions(on_error)
+        summary = await local_sync.sync_from_store(self._client, paths.normalize(remote), local, options, omissions)
+        omissions.raise_unless_reported()
+        return summary
+
+    @call(was="sync_copy")
+    async def copy(
+        self,
+        source: StorePath,
+        target: StorePath,
+        *,
+        to: Configured | None = None,
+        delete: bool = False,
+        update: bool = False,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        dry_run: bool = False,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        progress: bool | ProgressCallback | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnUnreadable | None = None,
+    ) -> SyncSummary:
+        """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
+
+        ``to`` is a client for the cluster that contains ``target``. None means the same cluster, in which case no file
+        contents are transferred. ``revision`` or ``at`` selects a past state of ``source``, as for ``read``. The other
+        arguments and errors are the same as for ``sync.put``. Also raises Conflict if the two directories are the same
+        or one contains the other. Files that the store cannot provide are treated as by ``sync.get``.
+        """
+        if not isinstance(to, Configured | None):
+            raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
+        from raftfs.client.local.filters import ExcludeRules
+        from raftfs.client.synchronization import local_sync, remote_sync
+
+        resolved = await self._client._resolve_revision(revision, at)
+        options = local_sync.SyncOptions(
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
+        )
+        omissions = Omissions(on_error)
+        summary = await remote_sync.sync_remote(
+            self._client, paths.normalize(source), to, paths.normalize(target), options, omissions
+        )
+        omissions.raise_unless_reported()
+        return summary
+
+    @call(was="sync_both")
+    async def both(
+        self,
+        local: StrPath,
+        remote: StorePath,
+        *,
+        exclude: Iterable[str] = (),
+        max_delete: float | None = None,
+        resync: bool = False,
+        trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
+        dry_run: bool = False,
+        progress: bool | ProgressCallback | None = None,
+        concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnError | None = None,
+    ) -> BothSummary:
+        """Synchronize the local directory ``local`` and the directory ``remote`` in both directions.
+
+        The state after each sync is saved on this machine, so modifications and deletions propagate in both directions.
+        If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
+        modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
+        nor does the first sync after the store was rolled back. Symbolic links are followed for reading, but nothing is
+        written or deleted through them.
+
+        - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
+          with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.
+        - ``resync``: discard the saved state, and merge both sides as in a first sync.
+        - ``trash_days``: how long the local trash keeps replaced and deleted files. 0 empties and disables the trash.
+
+        The other arguments are the same as for ``sync.put``. Raises InvalidRequest, before anything is changed, if too
+        many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
+        call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
+        """
+        from raftfs.client.local.filters import ExcludeRules
+        from raftfs.client.synchronization.two_way import sync_two_way
+
+        local = remote_spellings.require_local_destination(local)
+        internal_patterns = [
+            *temporary_files.internal_exclude_patterns(local),
+            *temporary_files.PARTIAL_FILE_PATTERNS,
+        ]
+        excluded = ExcludeRules(exclude).with_priority_patterns(internal_patterns)
+        return await sync_two_way(
+            self._client, local, paths.normalize(remote), excluded,
+            dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
+            resync=resync, trash_days=trash_days,
+        )  # fmt: skip
+
+
+class Snapshots(SnapshotCatalog[C]):
+    """Named snapshots of the whole file tree."""
+
+    _client: FileTransferMixin
+
+    @call(was="restore")
+    async def restore(
+        self, path: StorePath, *, revision: StoreRevision | None = None, at: Moment | None = None, dry_run: bool = False
+    ) -> RestoreSummary:
+        """Roll a directory back to ``revision`` (such as that of a snapshot) or to the time ``at``: restore the files
+        that were changed or deleted since, and remove those that were added. No file contents are transferred.
+
+        The restore is not atomic. After an error, call it again to resume. With ``admin:/``, it first creates a
+        snapshot from which it can be undone. ``dry_run``: change nothing, and return a summary of what would be done.
+
+        Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. That includes a
+        file whose old version was pruned from the history, which is left as it is. Raises NotFound if ``path`` did not
+        exist then, Pruned if the whole revision has expired, QuotaExceeded and UpgradeUnfinished.
+        """
+        from raftfs.client.synchronization.restore import restore
+
+        if (resolved := await self._client._resolve_revision(revision, at)) is None:
+            raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")
+        return await restore(self._client, paths.normalize(path), resolved, dry_run=dry_run)
