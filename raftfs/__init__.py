@@ -16,6 +16,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from raftfs import errors
+from raftfs.compatibility.client_only import ServerPackageGuard, explain_import_error
 from raftfs.compatibility.import_aliases import AliasFinder
 
 if TYPE_CHECKING:
@@ -158,6 +159,7 @@ _MODULE_BY_NAME = {name: module for module, names in _PUBLIC_NAMES_BY_MODULE.ite
 __all__ = [*_MODULE_BY_NAME, "errors"]
 
 sys.meta_path.insert(0, AliasFinder())
+sys.meta_path.insert(0, ServerPackageGuard())
 
 
 def __getattr__(name: str) -> Any:
@@ -166,8 +168,6 @@ def __getattr__(name: str) -> Any:
     try:
         return getattr(import_module(_MODULE_BY_NAME[name]), name)
     except ImportError as error:
-        from raftfs.compatibility.client_only import explain_import_error
-
         if (reason := explain_import_error(f"raftfs.{name}", error)) is None:
             raise
         raise errors.ConfigError(reason) from error

@@ -51,6 +51,8 @@ FORBIDDEN = [
     ("raftfs/client/x.py", "import grpclib", "grpclib"),
     ("raftfs/testing/x.py", "import raftfs.fault_injection.nemesis", "no-fault-injection"),
     ("cli/x.py", "import raftfs.fault_injection.simulation", "no-fault-injection"),
+    ("cli/commands/files/x.py", "import raftfs.server.node", "client-package"),
+    ("cli/terminal/x.py", "import raftfs.testing.ports", "client-package"),
     ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
     ("raftfs/server/service/chunk_replication/x.py", "import raftfs.server.service.files", "server.service"),
     ("raftfs/server/state/storage/x.py", "import raftfs.server.state.files", "server.state"),

@@ -66,7 +66,8 @@ def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
 
 
 def test_unused_plugin_imports_almost_nothing() -> None:
-    """Only the errors and the import aliases of raftfs are imported, and none of its dependencies."""
+    """Only the errors and the import hooks of raftfs are imported, and none of its dependencies."""
     script = f"import pytest\n{PRINT_IMPORTS}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout == "['raftfs', 'raftfs.compatibility', 'raftfs.compatibility.import_aliases', 'raftfs.errors']\n"
+    hooks = ["raftfs.compatibility", "raftfs.compatibility.client_only", "raftfs.compatibility.import_aliases"]
+    assert done.stdout == f"{['raftfs', *hooks, 'raftfs.errors']}\n"

@@ -1,0 +1,20 @@
+"""Selects the files of raftfs-client. Hatch's own patterns cannot exclude anything outside the project's directory."""
+
+from __future__ import annotations
+
+import runpy
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+
+class ClientFiles(BuildHookInterface):
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        repository = Path(self.root).parents[1]
+        left_out = runpy.run_path(str(repository / "raftfs/compatibility/client_only.py"))["SERVER_PACKAGES"]
+        included = build_data["force_include"]
+        included[str(repository / "cli")] = "raftfs_cli"
+        for child in (repository / "raftfs").iterdir():
+            if child.name != "__pycache__" and f"raftfs.{child.name}" not in left_out:
+                included[str(child)] = f"raftfs/{child.name}"
