@@ -24,36 +24,37 @@ _HEADER = """\
 
 HIDDEN_NAMES: set[str]
 
-# mypy and pyright take these names for true, whatever their values, but Jedi evaluates them. It therefore skips the
-# earlier names, and editors that use it do not offer them.
+# mypy and pyright take this name for true, whatever its value, but Jedi evaluates it. It therefore skips the earlier
+# names, and editors that use it do not offer them.
 TYPE_CHECKING = False
-MYPY = False
+
+class _Attribute: ...
 """
 
+# Type checkers let a subclass override only a callable with a method. In a subclass that does, and so fails this
+# protocol, the attribute is therefore a plain callable. pyright matches protocols without applying ``__get__``; that is
+# why ``_Attribute`` is accepted here, and why it can be called like the bound method.
 _NAMESPACE_PROTOCOL = """
 class _Has{namespace}(Protocol):
     @property
-    def {name}(self) -> {namespace}[Any]: ...
+    def {name}(self) -> {namespace}[Any] | _Attribute: ...
 """
 
 _CALLABLE_NAMESPACE = """
 class _{kind}{namespace}({namespace}[Earlier{kind}Names]):
     {bound}
 
-class _{kind}{namespace}Attribute:
+class _{kind}{namespace}Attribute(_Attribute):
+    @overload
     {unbound}
-    if MYPY:  # the last overload lets a subclass override the earlier method
-        @overload
-        def __get__(self, client: None, owner: type) -> Self: ...
-        @overload
-        def __get__(self, client: _Has{namespace}, owner: type) -> _{kind}{namespace}: ...
-        @overload
-        def __get__(self, client: object, owner: type) -> Callable[..., {result}]: ...
-    else:
-        @overload
-        def __get__(self, client: None, owner: type) -> Self: ...
-        @overload
-        def __get__(self, client: object, owner: type) -> _{kind}{namespace}: ...
+    @overload
+    {bound}
+    @overload
+    def __get__(self, client: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, client: _Has{namespace}, owner: type) -> _{kind}{namespace}: ...
+    @overload
+    def __get__(self, client: object, owner: type) -> Callable[..., {result}]: ...
 """
 
 _BASE_CLASS = """
