@@ -145,6 +145,15 @@ class _StoredFile(File):
     def size(self) -> int:
         return self._owner.size(self.name) if self.closed or self.readable() else self.tell()
 
+    def __iter__(self) -> Iterator[Any]:
+        """Yield the same lines as Django, which copies a long line again with each of its chunks."""
+        self.seek(0)
+        while line := self.readline():
+            if isinstance(line, bytes):
+                yield from line.splitlines(keepends=True)  # a carriage return also ends a line
+            else:
+                yield line
+
     def __exit__(self, *exception: object) -> None:
         self.file.__exit__(*exception)  # discards the written data after an exception
 

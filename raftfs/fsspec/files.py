@@ -54,6 +54,8 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         kind = parse_mode(mode)
         self._writer: AsyncWriter | SpooledFile | None = None
         self._is_committed = False
+        self._block = b""  # the data in which ``readuntil`` searches
+        self._block_start = 0
         if kind != "r":
             self._writer = sync(fs.loop, fs.open_async, path, mode)
         elif size is None or revision is None or at is not None:
@@ -79,6 +81,29 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
 
     def _fetch_range(self, start: int, end: int) -> bytes:
         return self.fs.cat_file(self.path, start=start, end=end, revision=self.kwargs["revision"])
+
+    def readuntil(self, char: bytes = b"\n", blocks: int | None = None) -> bytes:
+        """Return the data up to and including the next ``char``. fsspec's version, on which ``readline`` and iteration
+        are built, reads a whole block again for each line."""
+        if len(char) != 1 or not self.readable():
+            return bytes(super().readuntil(char, blocks))
+        position = self.tell()
+        parts = []
+        while position < self.size:
+            if not 0 <= position - self._block_start < len(self._block):
+                self._load_block(position, blocks or self.blocksize or self.DEFAULT_BLOCK_SIZE)
+            start = position - self._block_start
+            found = self._block.find(char, start)
+            parts.append(self._block[start : found + 1 or None])
+            position += len(parts[-1])
+            if found >= 0 or not self._block:
+                break
+        self.seek(position)
+        return b"".join(parts)
+
+    def _load_block(self, start: int, size: int) -> None:
+        self._block = self.cache._fetch(start, start + size)  # unlike ``read``, it leaves the position unchanged
+        self._block_start = start
 
     def write(self, data: Any) -> int:
         if self._writer is not None and self._writer.closed:  # fsspec would buffer the data

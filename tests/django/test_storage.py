@@ -109,6 +109,16 @@ def test_a_stored_file_can_be_saved_under_another_name() -> None:
                 assert storage.client.read(f"/d/{storage.save('copy', content)}") == data
 
 
+def test_lines_are_those_of_a_local_django_file() -> None:
+    storage = Storage("/d")
+    data = b"a\rb\r\n\n" + b"x" * 300_000 + b"\r\nc\x0c\rend"
+    storage.client.write("/d/f", data, parents=True)
+    with storage.open("f") as file:
+        assert list(file) == list(file) == list(ContentFile(data))
+    with storage.open("f", "r") as file:
+        assert list(file) == list(File(file.file))
+
+
 def test_open_files_are_written_atomically_and_names_stay_inside_the_location() -> None:
     storage = Storage("/d")
     with storage.open("e/f", "w") as file:

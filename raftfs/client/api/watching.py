@@ -112,18 +112,21 @@ async def _pass_response_through(response: NodeResponse) -> NodeResponse:
 async def _read_sse_blocks(response: NodeResponse) -> AsyncGenerator[list[dict[str, str]], None]:
     """Parse server-sent events, and yield the fields of all blocks that arrive together. Raises TimeoutError if the
     server, which should report its revision periodically, is silent for ``WATCH_SILENCE_S_MAX``."""
-    incomplete = b""
+    incomplete = bytearray()
     while True:
         async with asyncio.timeout(limits.WATCH_SILENCE_S_MAX):
             piece = await response.content.readany()
         if not piece:
             return
-        *blocks, incomplete = (incomplete + piece).split(b"\n\n")
+        incomplete += piece
+        blocks = []
+        if b"\n\n" in incomplete[-len(piece) - 1 :]:  # do not search a large event again with each of its pieces
+            *blocks, incomplete = incomplete.split(b"\n\n")
         if len(incomplete) > limits.CLIENT_ANSWER_BYTES_MAX:
             raise BadAnswer(f"{response.url} sent an event that exceeds the size limit")
         yield [_parse_sse_fields(block) for block in blocks]
 
 
-def _parse_sse_fields(block: bytes) -> dict[str, str]:
+def _parse_sse_fields(block: bytearray) -> dict[str, str]:
     lines = (line.partition(":") for line in block.decode("utf-8", "replace").split("\n"))
     return {name: value.removeprefix(" ") for name, _, value in lines if name}

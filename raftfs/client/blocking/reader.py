@@ -1,16 +1,33 @@
-"""The raw stream of a file that ``Client`` opens for reading."""
+"""The files that ``Client`` opens for reading."""
 
 from __future__ import annotations
 
+import asyncio
 import io
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Iterator
+from typing import TYPE_CHECKING, TypeVar
 
-from raftfs.client.api.readers import AsyncReader
+from raftfs import limits
+from raftfs.client.api.readers import AsyncReader, check_chunk_size
 from raftfs.client.blocking.loop_thread import EventLoopThread
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
+
+T = TypeVar("T")
+
+
+class ReadableFile(io.BufferedReader):
+    """A file opened with "rb": an ``io.BufferedReader`` that also has ``chunks``."""
+
+    def chunks(self, size: int = limits.CLIENT_SEEK_BYTES) -> Iterator[bytes]:
+        """Iterate over the rest of the file in pieces of ``size`` bytes, and close the file after the last one, which
+        may be shorter. Use this to stream a file: a line can be as large as the whole file."""
+        check_chunk_size(size)
+        while chunk := self.read(size):
+            yield chunk
+        self.close()
 
 
 class RawReader(io.RawIOBase):
@@ -21,7 +38,17 @@ class RawReader(io.RawIOBase):
         self._client = client  # its finalizer would stop the thread
         self._thread = thread
         self._reader = reader
+        self._position = 0  # the reader is further if a call was interrupted before it had returned its data
+        self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
+
+    def _run(self, call: Callable[[], Awaitable[T]]) -> T:
+        async def run_at(position: int) -> T:
+            async with self._turn:
+                await self._reader.seek(position)
+                return await call()
+
+        return self._thread.run(run_at(self._position))
 
     def readable(self) -> bool:
         return True
@@ -31,23 +58,32 @@ class RawReader(io.RawIOBase):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         view = memoryview(buffer).cast("B")
-        part = self._thread.run(self._reader.read_some(len(view)))
+        part = self._run(lambda: self._reader.read_some(len(view)))
         view[: len(part)] = part
+        self._position += len(part)
         return len(part)
 
     def readall(self) -> bytes:
-        return self._thread.run(self._reader.read())
+        data = self._run(self._reader.read)
+        self._position += len(data)
+        return data
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        return self._thread.run(self._reader.seek(offset, whence))
+        self._position = self._run(lambda: self._reader.seek(offset, whence))
+        return self._position
 
     def tell(self) -> int:
         if self.closed:
             raise ValueError("I/O operation on closed file")
-        return self._reader.tell()
+        return self._position
 
     def close(self) -> None:
         if not self.closed:
             # Do not wait, because the garbage collector may call this on any thread.
-            self._thread.spawn(self._reader.close())
+            self._thread.spawn(_close_in_turn(self._reader, self._turn))
         super().close()
+
+
+async def _close_in_turn(reader: AsyncReader, turn: asyncio.Lock) -> None:
+    async with turn:
+        await reader.close()
