@@ -8,18 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-from collections.abc import Callable, Coroutine
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 T = TypeVar("T")
 
 
 class QueuedCallback(NamedTuple):
     run: Callable[[], object]
-    returned: concurrent.futures.Future[None]  # never completes if the callback raises
+    returned: concurrent.futures.Future[object]  # never completes if the callback raises
 
 
 class CallbackRelay:
@@ -31,16 +32,18 @@ class CallbackRelay:
         self._last: QueuedCallback | None = None
         self._is_stopped = False
 
-    def wrap(self, callback: Callable[..., object]) -> Callable[..., None]:
-        """Return the function that the call invokes instead of ``callback``."""
+    def wrap(self, callback: Callable[..., object]) -> Callable[..., object]:
+        """Return the function that the call invokes instead of ``callback``. On the loop, it returns a future."""
 
-        def relay(*arguments: object) -> None:
+        def relay(*arguments: object) -> object:
             if asyncio._get_running_loop() is None:  # a worker thread, which does not hold up the loop
-                callback(*arguments)
-            elif not self._is_stopped:
-                self._last = QueuedCallback(partial(callback, *arguments), concurrent.futures.Future())
-                self._last.returned.set_running_or_notify_cancel()  # a cancelled waiter must not cancel it for others
-                self.queue.put(self._last)
+                return callback(*arguments)
+            if self._is_stopped:
+                return None
+            self._last = QueuedCallback(partial(callback, *arguments), concurrent.futures.Future())
+            self._last.returned.set_running_or_notify_cancel()  # a cancelled waiter must not cancel it for others
+            self.queue.put(self._last)
+            return self._last.returned
 
         return relay
 
@@ -65,6 +68,16 @@ class CallbackRelay:
 
 
 _current_relay: ContextVar[CallbackRelay | None] = ContextVar("current_relay", default=None)
+
+
+async def call_for_result(callback: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
+    """Call a function, a coroutine function or a relayed callback, and return its result."""
+    result: object = callback(*arguments)
+    if isinstance(result, concurrent.futures.Future):
+        result = await asyncio.wrap_future(result)
+    elif inspect.isawaitable(result):
+        result = await result
+    return cast("T", result)
 
 
 async def wait_for_callbacks() -> None:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+import random
+import time
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Literal, overload
@@ -20,9 +23,16 @@ from raftfs.client.api.open_files import (
     parse_mode,
 )
 from raftfs.client.api.readers import AsyncReader, AsyncTextReader
+from raftfs.client.callbacks import call_for_result
 from raftfs.client.http import encoding
-from raftfs.client.http.body import SeekableBody, Source, open_body
-from raftfs.client.http.download import check_byte_range, enforce_call_timeout, open_download, pin_file_version
+from raftfs.client.http.body import Bytes, SeekableBody, Source, open_body
+from raftfs.client.http.download import (
+    check_byte_range,
+    enforce_call_timeout,
+    open_download,
+    open_download_with_entry,
+    pin_file_version,
+)
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.private_uploads import PrivateUploads
 from raftfs.client.http.request import Request, json_request
@@ -30,7 +40,17 @@ from raftfs.client.http.responses import adding_hints_to_errors, error_for_path,
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.disk.file_attributes import for_new_contents
+from raftfs.errors import (
+    AlreadyExists,
+    DeadlineExceeded,
+    IsADirectory,
+    LeaseLost,
+    NotADirectory,
+    NotFound,
+    PreconditionFailed,
+    RaftfsError,
+)
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 from raftfs.net.headers import IN_PLACE
@@ -93,6 +113,29 @@ class FileOperationsMixin(ListingMixin):
         and UnicodeDecodeError."""
         data = await self.read(path, consistency=consistency, revision=revision, at=at, timeout=timeout)
         return data.decode(encoding, errors)
+
+    async def read_with_stat(
+        self,
+        path: StorePath,
+        *,
+        consistency: Consistency = "linearizable",
+        max_staleness: float | None = None,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        timeout: float | None = None,
+    ) -> tuple[bytes, Entry]:
+        """Return the bytes of a file and the entry of the same version, with one request. Pass the entry's ``revision``
+        as ``if_match`` to write only if the file is unchanged. The arguments and errors are the same as for ``read``.
+        """
+        revision = await self._resolve_revision(revision, at, timeout)
+        query = encoding.read_query_params(consistency, max_staleness, revision)
+        with adding_hints_to_errors(is_a_directory=_LIST_HINT):
+            async with enforce_call_timeout(timeout):
+                normal = paths.normalize(path)
+                entry, download = await open_download_with_entry(
+                    self._transport, normal, query, None, timeout_s=timeout
+                )
+                return await download.read_all(), entry
 
     async def write(
         self,
@@ -164,6 +207,74 @@ class FileOperationsMixin(ListingMixin):
             path, text.encode(encoding, errors), if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents, lease=lease, timeout=timeout,
         )  # fmt: skip
+
+    async def update(
+        self,
+        path: StorePath,
+        change: Callable[[bytes], Bytes | Awaitable[Bytes]],
+        *,
+        default: bytes | None = None,
+        parents: bool = False,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Replace the bytes of a file with ``change(old_bytes)`` atomically, and return its entry. If another client
+        changes the file in between, it is read again, so ``change`` may be called several times. With ``AsyncClient``,
+        it may be a coroutine function.
+
+        The file keeps its content type and metadata. If ``change`` returns the same bytes, nothing is written.
+
+        - ``default``: the bytes to pass to ``change`` if the file does not exist, which is then created.
+        - ``timeout``: limits each request, and the time for which conflicts are retried.
+
+        Raises NotFound (without ``default``), DeadlineExceeded if every attempt had a conflict, and the errors of
+        ``change``, ``read`` and ``write``. An attempt that raises UnknownOutcome is never repeated.
+        """
+        patience_s = self.options.deadline_s if timeout is None else timeout
+        started_s = time.monotonic()
+        delay_s = limits.CLIENT_CONFLICT_DELAY_S_MIN
+        while (entry := await self._try_update(path, change, default, parents, lease, timeout)) is None:
+            remaining_s = started_s + patience_s - time.monotonic()
+            if remaining_s <= 0:
+                detail = f"other writers changed {paths.normalize(path)} during every attempt for {patience_s:g} s"
+                raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path)
+            await asyncio.sleep(min(random.uniform(0, delay_s), remaining_s))
+            delay_s = min(2 * delay_s, limits.CLIENT_CONFLICT_DELAY_S_MAX)
+        return entry
+
+    async def _try_update(
+        self,
+        path: StorePath,
+        change: Callable[[bytes], Bytes | Awaitable[Bytes]],
+        default: bytes | None,
+        parents: bool,
+        lease: HeldLease | None,
+        timeout: float | None,
+    ) -> Entry | None:
+        """Return None if nothing was written because of a conflict."""
+        write = partial(self.write, parents=parents, lease=lease, timeout=timeout)
+        try:
+            old, entry = await self.read_with_stat(path, timeout=timeout)
+        except NotFound:
+            if default is None:
+                raise
+            old = default
+            entry = None
+        new = await call_for_result(change, old)
+        if not isinstance(new, bytes | bytearray | memoryview):
+            raise TypeError(f"change must return the new contents as bytes, not {type(new).__name__}")
+        if entry is not None and new == old:
+            return entry
+        try:
+            if entry is None:
+                return await write(path, new, if_absent=True)
+            metadata = for_new_contents(entry.metadata)  # without the checksums and the mtime of the old bytes
+            return await write(path, new, if_match=entry.revision, content_type=entry.content_type, metadata=metadata)
+        except (PreconditionFailed, AlreadyExists, NotFound) as error:
+            lacks_parent = entry is None and isinstance(error, NotFound)
+            if lacks_parent or isinstance(error, LeaseLost) or error.outcome != "not_applied":
+                raise
+            return None
 
     async def _send_write_request(
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
@@ -266,15 +377,30 @@ class FileOperationsMixin(ListingMixin):
             await self._send_delete(encoding.directory_url_path(path), timeout, headers=headers)
 
     async def remove(
-        self, path: StorePath, *, recursive: bool = False, if_match: FileRevision | None = None,
-        lease: HeldLease | None = None, timeout: float | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        path: StorePath,
+        *,
+        recursive: bool = False,
+        missing_ok: bool = False,
+        if_match: FileRevision | None = None,
+        lease: HeldLease | None = None,
+        timeout: float | None = None,
+    ) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents. The deletion is atomic.
 
-        ``if_match``: delete only if the entry has this revision. Raises NotFound, IsADirectory (without ``recursive``),
-        PreconditionFailed.
+        - ``missing_ok``: do nothing if the path does not exist, instead of raising NotFound.
+        - ``if_match``: delete only if the entry has this revision; otherwise raise PreconditionFailed.
+
+        Raises IsADirectory for a directory without ``recursive``.
         """
         headers = encoding.condition_headers(if_match, lease=lease)
+        try:
+            await self._remove(path, recursive, headers, timeout)
+        except NotFound:
+            if not missing_ok:
+                raise
+
+    async def _remove(self, path: StorePath, recursive: bool, headers: dict[str, str], timeout: float | None) -> None:
         try:
             await self._send_delete(encoding.file_url_path(path), timeout, headers=headers)
         except IsADirectory:

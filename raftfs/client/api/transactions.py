@@ -123,6 +123,32 @@ class Transaction:
             metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
+    def write_text(
+        self,
+        path: str,
+        text: str,
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        if_absent: bool = False,
+        if_match: FileRevision | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        parents: bool = False,
+    ) -> None:
+        """Create or replace a text file, with the arguments of the client's ``write_text``."""
+        if not isinstance(text, str):
+            raise TypeError(f"text must be a str, not {type(text).__name__}; use write for bytes")
+        self.write(
+            path,
+            text.encode(encoding, errors),
+            if_absent=if_absent,
+            if_match=if_match,
+            content_type=content_type,
+            metadata=metadata,
+            parents=parents,
+        )
+
     def put(
         self,
         local: StrPath,

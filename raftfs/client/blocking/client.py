@@ -21,7 +21,7 @@ from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
-from raftfs.client.blocking.reader import RawReader
+from raftfs.client.blocking.reader import RawReader, ReadableFile
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.namespaces import Namespaces
@@ -196,6 +196,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     isdir = blocking_method(AsyncClient.isdir)
     isfile = blocking_method(AsyncClient.isfile)
     read_text = blocking_method(AsyncClient.read_text)
+    read_with_stat = blocking_method(AsyncClient.read_with_stat)
+    update = blocking_method(AsyncClient.update)
     write = blocking_method(AsyncClient.write)
     write_text = blocking_method(AsyncClient.write_text)
     append = blocking_method(AsyncClient.append)
@@ -226,7 +228,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         return self.list(path)
 
     @overload
-    def open(self, path: StorePath, mode: Literal["rb"]) -> io.BufferedReader: ...
+    def open(self, path: StorePath, mode: Literal["rb"]) -> ReadableFile: ...
     @overload
     def open(
         self,
@@ -285,7 +287,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         thread = self._get_runtime().thread
         if kind == "r":
             raw = RawReader(self, thread, self._run_on_loop(lambda c: c.open_reader(path)), str(path))
-            file: io.BufferedReader = io.BufferedReader(raw, limits.CLIENT_SEEK_BYTES)
+            file = ReadableFile(raw, limits.CLIENT_SEEK_BYTES)
             if "b" in mode:
                 return file
             return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)

@@ -84,8 +84,7 @@ class EventLoopThread:
                     continue
                 if callback is None:
                     return
-                callback.run()
-                callback.returned.set_result(None)
+                callback.returned.set_result(callback.run())
         except BaseException:
             with suppress(RuntimeError):  # the client was closed, which has cancelled the call
                 self.run(relay.cancel())

@@ -265,6 +265,7 @@ async def open_download_with_entry(
     pending: PendingRequest | None = None,
     *,
     if_range: str | None = None,
+    timeout_s: float | None = None,
 ) -> tuple[Entry, Download]:
     """Request a file, and return its entry and a download.
     ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending``.
@@ -272,7 +273,9 @@ async def open_download_with_entry(
     headers = {} if byte_range is None else {"Range": byte_range}
     if if_range is not None:
         headers["If-Range"] = if_range
-    request = Request("GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending=pending)
+    request = Request(
+        "GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending=pending, timeout_s=timeout_s
+    )
 
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:
         url = response_url(response)
