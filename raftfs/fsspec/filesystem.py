@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 import dataclasses
 import os
-import re
 import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from glob import has_magic
 from pathlib import Path
 from typing import IO, Any, Final, Literal
@@ -45,14 +45,14 @@ from raftfs.errors import (
     NotFound,
     RangeNotSatisfiable,
 )
+from raftfs.fsspec import urls
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, SpooledFile
+from raftfs.fsspec.urls import SCHEME
 from raftfs.models import Entry
 from raftfs.revisions import StoreRevision
 
-SCHEME: Final = "raftfs://"
-PORT_DEFAULT: Final = 7400
 _NOT_FOUND_ERRORS: Final = (NotFound, NotADirectory)
 _IMPORT_TIME_S: Final = time.time()  # reported for the root directory, whose stored times are 0
 
@@ -83,9 +83,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     """The fsspec filesystem for raftfs. Create it with ``fsspec.filesystem("raftfs")``, or use a ``raftfs://`` URL.
 
     ``raftfs:///path`` is a path in the cluster given by ``endpoints`` or ``connection``, or else in the default cluster
-    of ``raftfs.connect``. ``raftfs://host:port/path`` specifies one server or a comma-separated list;
-    with ``ca`` or ``cert``, the client uses https. The other options are those of ``raftfs.connect`` and fsspec's
-    standard ones. Paths start with a slash.
+    of ``raftfs.connect``. ``raftfs://name/path`` uses a saved connection. ``raftfs://host:port/path`` specifies one
+    server or a comma-separated list; with ``ca`` or ``cert``, the client uses https. The other options are those of
+    ``raftfs.connect`` and fsspec's standard ones. Paths start with a slash.
 
     ``at`` (a time or the name of a snapshot) or ``revision`` gives a read-only view of a past state of the store. A
     string that parses as a time is a time. Methods that read, such as ``open``, ``cat_file`` and ``ls``, also accept
@@ -123,13 +123,13 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
             if endpoints is not None:
-                raise ConfigError(
-                    f"the URL specifies the server {host}, and `endpoints` is also set: use only one of them"
-                )
-            given = (settings.get("ca"), settings.get("cert"))
-            tls = any(given) or any(map(os.environ.get, (variables.CA_VARIABLE, variables.CERT_VARIABLE)))
-            endpoints = [_endpoint_url("https" if tls else "http", part) for part in host.split(",")]
-        self.client = AsyncClient(endpoints, **settings)
+                raise ConfigError(f"the URL specifies {host}, and `endpoints` is also set: use only one of them")
+            settings |= urls.select_cluster(host, settings)
+        else:
+            settings["endpoints"] = endpoints
+        self.client = AsyncClient(**settings)
+        # fsspec calls this on the class too, so it cannot be an instance method.
+        self._strip_protocol = partial(_strip_own_url, type(self), host, self.client.options)  # type: ignore[method-assign]
         weakref.finalize(self, self.client.let_go)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -140,6 +140,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             known |= {"endpoints": None, "connection": Connection(found.connection, found.endpoints)}
         elif self.host is None:
             known["endpoints"] = found.endpoints
+        else:  # the other process may have a connection with the name of the host
+            known["host"] = urls.with_ports(self.host)
         if self._point_in_time is None or isinstance(self._point_in_time, int):
             return make_instance, (type(self), (), {**self.storage_options, **known})
         options = {**self.storage_options, **known, "at": self._point_in_time}
@@ -236,7 +238,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     @staticmethod
     def _get_kwargs_from_urls(path: str) -> dict[str, str]:
-        host = path.removeprefix(SCHEME).partition("/")[0] if path.startswith(SCHEME) else ""
+        host = urls.host_of(path)
         return {"host": host} if host else {}
 
     def unstrip_protocol(self, name: str) -> str:
@@ -572,6 +574,15 @@ def _reject_both_revision_and_time(revision: StoreRevision | None, at: Moment | 
         raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 
 
+def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Options, path: Any) -> Any:
+    """Strip the protocol, but reject the URL of another connection, whose path means a file in another cluster."""
+    for one in path if isinstance(path, list) else [path]:
+        named = urls.host_of(stringify_path(one))
+        if named and named not in (host, options.connection):
+            urls.require_same_cluster(named, options)
+    return kind._strip_protocol(path)
+
+
 def _strip_scheme_and_host(path: Any) -> str:
     text: str = stringify_path(path).removeprefix("raftfs::")
     return "".join(text.removeprefix(SCHEME).partition("/")[1:]) if text.startswith(SCHEME) else text
@@ -623,9 +634,3 @@ def _adapt_progress_callback(callback: Callback) -> Callable[[Progress], None]:
         callback.absolute_update(now.done_bytes)
 
     return report
-
-
-def _endpoint_url(scheme: str, host: str) -> str:
-    """Return the URL for the ``host:port`` part of a ``raftfs://`` URL, where the port is optional."""
-    port = "" if re.search(r":\d+$", host) else f":{PORT_DEFAULT}"
-    return f"{scheme}://{host}{port}"

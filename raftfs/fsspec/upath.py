@@ -2,13 +2,92 @@
 
 from __future__ import annotations
 
+import errno
+from typing import Any, Self
+
+import fsspec
+from fsspec.asyn import sync
 from upath import UPath
+
+from raftfs.client.api.transactions import Transaction
+from raftfs.fsspec import urls
+from raftfs.fsspec.transaction import RaftfsTransaction
+
+# UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
+# a directory in the default cluster.
+fsspec.get_filesystem_class("raftfs")
 
 
 class RaftfsPath(UPath):
     """A path of the store that works like ``pathlib.Path``."""
 
     __slots__ = ()
+
+    def __str__(self) -> str:
+        """Include the host, which UPath omits, because the URL would otherwise mean the default cluster."""
+        text: str = super().__str__()
+        host = self.storage_options.get("host")
+        if host and text.startswith(f"{urls.SCHEME}/"):
+            return urls.SCHEME + host + text.removeprefix(urls.SCHEME)
+        return text
+
+    def with_segments(self, *segments: Any) -> Self:
+        for segment in segments:
+            self._reject_other_connection(segment)
+        path: Self = super().with_segments(*segments)
+        return path
+
+    def _reject_other_connection(self, path: Any) -> None:
+        """UPath would drop the name of the connection, and use the rest of the URL in this path's cluster."""
+        host = urls.host_of(str(path))
+        if host and host != self.storage_options.get("host"):
+            urls.require_same_cluster(host, self.fs.client.options)
+
+    def rename(self, target: Any, **options: Any) -> Self:
+        self._reject_other_connection(target)
+        renamed: Self = super().rename(target, **options)
+        return renamed
+
+    def replace(self, target: Any) -> Self:
+        """Rename this path to exactly ``target`` atomically, and return that. As in pathlib, a file replaces a file,
+        and a directory replaces an empty directory. Raises OSError if ``target`` is in another cluster."""
+        destination = self._path_in_same_cluster(target)
+        self.fs._require_writable()
+        running = RaftfsTransaction.current(self.fs)
+        if running is not None:  # the source may be one of its pending files
+            changes = running.changes
+            is_directory = self.is_dir()
+        else:
+            changes = Transaction()
+            kind = self.fs.info(self.path)["type"]
+            changes.require(self.path, type=kind)
+            is_directory = kind == "directory"
+        if destination.path == self.path:
+            return destination
+        if is_directory and destination.is_dir():
+            changes.rmdir(destination.path)  # ``replace=True`` would delete its contents
+        changes.rename(self.path, destination.path, replace=not is_directory, parents=True)
+        if running is None:
+            sync(self.fs.loop, self.fs.client.commit, changes)
+        return destination
+
+    def _path_in_same_cluster(self, target: Any) -> Self:
+        text = str(target)
+        if not text.startswith((urls.SCHEME, "/")):
+            raise ValueError(f"the target must be an absolute path or a {urls.SCHEME} URL, not {text!r}")
+        if isinstance(target, UPath):
+            is_same = isinstance(target, RaftfsPath) and self._shares_a_server_with(target)
+        elif urls.host_of(text) in ("", self.storage_options.get("host")):
+            is_same = True
+        else:
+            is_same = self._shares_a_server_with(UPath(text))
+        if not is_same:
+            raise OSError(errno.EXDEV, f"{text} is not in the cluster of {self}: use move")
+        found: Self = self.with_segments(text).resolve()
+        return found
+
+    def _shares_a_server_with(self, other: RaftfsPath) -> bool:
+        return not set(self.fs.client.options.endpoints).isdisjoint(other.fs.client.options.endpoints)
 
     def unlink(self, missing_ok: bool = False) -> None:
         """Remove exactly this file, even if its name looks like a glob pattern."""

@@ -3,6 +3,8 @@ they have their own environment: ``scripts/deep.sh data``."""
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +13,7 @@ import numpy
 import pandas
 import pytest
 
-from raftfs import Client
+from raftfs import Client, errors
 from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
 
@@ -123,6 +125,59 @@ def test_universal_pathlib_reads_writes_renames_and_deletes_files() -> None:
     (top / "a?b").unlink(missing_ok=True)
     assert (top / "a b").read_text() == "a b"
     assert [path.name for path in (top / "d [1]").glob("*")] == ["f"]
+
+
+def test_universal_pathlib_replaces_as_pathlib_does(store: Client) -> None:
+    from upath import UPath
+
+    top = UPath("raftfs:///notes")
+    for name in ("new*", "old", "full/f", "other/g"):
+        (top / name).write_text(name)
+    (top / "empty").mkdir()
+    assert (top / "new*").replace(top / "old") == top / "old"
+    assert (top / "old").replace("/notes/full/../old").read_text() == "new*"
+    with pytest.raises(FileNotFoundError):
+        (top / "new*").replace(top / "old")
+    for source, target in (("old", "full"), ("old", "empty"), ("other", "full"), ("other", "old")):
+        with pytest.raises(OSError):
+            (top / source).replace(top / target)
+    (top / "other").replace(top / "empty")
+    with top.fs.transaction:
+        (top / "pending").write_text("pending")
+        (top / "pending").replace(top / "old")
+        assert (top / "old").read_text() == "new*"
+    assert top.fs.find("/") == ["/notes/empty/g", "/notes/full/f", "/notes/old"]
+    assert store.read("/notes/old") == b"pending"
+
+
+def test_universal_pathlib_stays_in_the_cluster_of_its_url(
+    store: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from upath import UPath
+
+    (tmp_path / "connections.toml").write_text(
+        f'[connections.prod]\nendpoints = ["{store.options.endpoints[0]}"]\n'
+        '[connections.other]\nendpoints = ["http://127.0.0.1:1"]\n'
+    )
+    monkeypatch.setenv("RAFTFS_CONFIG_DIR", str(tmp_path))
+    monkeypatch.setenv("RAFTFS_ENDPOINTS", "http://127.0.0.1:1")
+    # A new process, in which fsspec has not loaded the filesystem class yet.
+    program = "from upath import UPath; UPath('raftfs://prod/d/a').write_text('a')"
+    subprocess.run([sys.executable, "-W", "error::UserWarning", "-c", program], check=True)
+    top = UPath("raftfs://prod/d")
+    (path,) = top.iterdir()
+    assert (str(path), path.parts, path.parent) == ("raftfs://prod/d/a", ("/", "d", "a"), top)
+    assert str(path.relative_to(top)) == "a"
+    assert list(top.glob("*")) == [path]
+    assert path.is_relative_to(top)
+    for move in (path.rename, path.replace, path.copy):
+        with pytest.raises((OSError, errors.ConfigError), match=r"cluster|connection"):
+            move("raftfs://other/b")
+    for target in (UPath("raftfs://other/b"), UPath("raftfs:///b"), UPath(tmp_path / "b")):
+        with pytest.raises(OSError, match="not in the cluster"):
+            path.replace(target)
+    assert path.replace("raftfs://prod/b").read_text() == "a"
+    assert top.fs.find("/") == ["/b"]
 
 
 def test_examples_in_the_fsspec_guide_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

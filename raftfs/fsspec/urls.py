@@ -1,0 +1,89 @@
+"""What the host part of a ``raftfs://`` URL means: the name of a saved connection, or else one or more servers.
+
+Must never happen: an unknown name selects the default cluster, or a connection's credentials are sent to a host.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from raftfs.client import connections, environment
+from raftfs.client.connections import Connection
+from raftfs.client.options import Options, resolve_endpoints
+from raftfs.errors import ConfigError
+
+SCHEME: Final = "raftfs://"
+PORT_DEFAULT: Final = 7400
+
+
+def host_of(url: str) -> str:
+    """Return the host part of a URL, which is empty for ``raftfs:///path`` and for a plain path."""
+    return url.removeprefix(SCHEME).partition("/")[0] if url.startswith(SCHEME) else ""
+
+
+def with_ports(host: str) -> str:
+    """Add the default port to each of the comma-separated servers that has none."""
+    return ",".join(part if re.search(r":\d+$", part) else f"{part}:{PORT_DEFAULT}" for part in host.split(","))
+
+
+def select_cluster(host: str, settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the client's argument that selects the cluster, given its other ``settings``. Raises ConfigError."""
+    given = settings.get("connection")
+    if given is not None:
+        name = given.name if isinstance(given, Connection) else given
+        if name != host:
+            raise ConfigError(f"the URL specifies {host}, and `connection` is {name}: use only one of them")
+        return {"connection": given}
+    if (saved := _find_connection(host)) is not None:
+        return {"connection": saved}
+    certificates = (
+        settings.get("ca"),
+        settings.get("cert"),
+        os.environ.get(environment.CA_VARIABLE),
+        os.environ.get(environment.CERT_VARIABLE),
+    )
+    scheme = "https" if any(certificates) else "http"
+    return {"endpoints": [f"{scheme}://{server}" for server in with_ports(host).split(",")]}
+
+
+def require_same_cluster(host: str, options: Options) -> None:
+    """Raise ConfigError if ``host`` is the name of a connection to other servers than those in ``options``."""
+    saved = _find_connection(host)
+    if saved is not None and set(resolve_endpoints(saved.endpoints)).isdisjoint(options.endpoints):
+        raise ConfigError(
+            f"the URL specifies the connection {host}, but this filesystem uses {', '.join(options.endpoints)}: "
+            f"use fsspec.filesystem('raftfs', connection={host!r})"
+        )
+
+
+def _find_connection(host: str) -> Connection | None:
+    """Return None if ``host`` means servers. Raises ConfigError if it looks like a misspelled connection."""
+    if host == "localhost" or not connections.is_valid_name(host):  # a name has no port, dot or comma
+        return None
+    saved = connections.load().by_name
+    if host in saved:
+        return saved[host]
+    known_hosts = {urlsplit(url).hostname for connection in saved.values() for url in connection.endpoints}
+    if host.lower() in known_hosts:
+        return None
+    for name in saved:
+        if _is_misspelling(host.lower(), name.lower()):
+            raise ConfigError(
+                f"there is no connection named {host!r}: did you mean {name!r}? For a server with this name, write "
+                f"{SCHEME}{with_ports(host)}/"
+            )
+    return None
+
+
+def _is_misspelling(given: str, name: str) -> bool:
+    """Return True if one letter is missing, added, wrong or misplaced. Digits distinguish the names of servers."""
+    return not _without_one_letter(given).isdisjoint(_without_one_letter(name))
+
+
+def _without_one_letter(name: str) -> set[str]:
+    """Return the name and its variants. Its first letter stays, or unrelated short names would share a variant."""
+    return {name} | {name[:index] + name[index + 1 :] for index in range(1, len(name)) if name[index].isalpha()}
