@@ -121,7 +121,7 @@ def format_limit(name: str, value: Any) -> str:
             if value >= scale and value % scale == 0:
                 return f"{value // scale:,} {unit}"
         return f"{value:,} bytes"
-    if "PER" in words:
+    if "PER_S" in name:
         return f"{value:,.15g} {'MB/s' if 'MB' in words else 'a second'}"
     if "PERCENTS" in words:
         return f"{value} %"
