@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from raftfs.client import HeldLease as HeldLease
     from raftfs.client import Options as Options
     from raftfs.client import Progress as Progress
+    from raftfs.client import ReadableFile as ReadableFile
     from raftfs.client import ReadWriteFile as ReadWriteFile
     from raftfs.client import RestoreSummary as RestoreSummary
     from raftfs.client import Slice as Slice
@@ -125,8 +126,8 @@ __version__ = "0.3.1"
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """
         AsyncClient AsyncLease AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
-        Options Progress ReadWriteFile RestoreSummary Slice SyncSummary Transaction TreeSummary WritableFile
-        WritableTextFile connect
+        Options Progress ReadableFile ReadWriteFile RestoreSummary Slice SyncSummary Transaction TreeSummary
+        WritableFile WritableTextFile connect
     """,
     "raftfs.client.api.uploads": "UnfinishedUpload",
     "raftfs.client.http.body": "Source",

@@ -32,9 +32,9 @@ PARTS: dict[str, Callable[[], str]] = {
     "parts of files": partial(python.render_names, "Slice", "Held"),
     "results of clients": partial(
         python.render_names, "AsyncLease", "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter",
-        "BothSummary", "Change", "Credential", "HeldLease", "Options", "Progress", "ReadWriteFile", "RestoreSummary",
-        "SyncSummary", "TemporaryKey", "Transaction", "TreeSummary", "UnfinishedUpload", "WatchEvent", "WritableFile",
-        "WritableTextFile", level="###",
+        "BothSummary", "Change", "Credential", "HeldLease", "Options", "Progress", "ReadableFile", "ReadWriteFile",
+        "RestoreSummary", "SyncSummary", "TemporaryKey", "Transaction", "TreeSummary", "UnfinishedUpload", "WatchEvent",
+        "WritableFile", "WritableTextFile", level="###",
     ),
     "objects of the library": python.render_api_objects,
     "other types": python.render_type_aliases,

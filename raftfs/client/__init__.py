@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from raftfs.client.blocking.open_files import ReadWriteFile as ReadWriteFile
     from raftfs.client.blocking.open_files import WritableFile as WritableFile
     from raftfs.client.blocking.open_files import WritableTextFile as WritableTextFile
+    from raftfs.client.blocking.reader import ReadableFile as ReadableFile
     from raftfs.client.options import Options as Options
     from raftfs.client.progress import Progress as Progress
 
@@ -48,6 +49,7 @@ _MODULES = {
     "HeldLease": "api.leases",
     "Options": "options",
     "Progress": "progress",
+    "ReadableFile": "blocking.reader",
     "ReadWriteFile": "blocking.open_files",
     "RestoreSummary": "api.transfer",
     "Slice": "api.compose",
