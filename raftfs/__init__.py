@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncReader as AsyncReader
     from raftfs.client import AsyncTextReader as AsyncTextReader
     from raftfs.client import AsyncTextWriter as AsyncTextWriter
+    from raftfs.client import AsyncWatch as AsyncWatch
     from raftfs.client import AsyncWriter as AsyncWriter
     from raftfs.client import BothSummary as BothSummary
     from raftfs.client import Client as Client
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from raftfs.client import SyncSummary as SyncSummary
     from raftfs.client import Transaction as Transaction
     from raftfs.client import TreeSummary as TreeSummary
+    from raftfs.client import Watch as Watch
     from raftfs.client import WritableFile as WritableFile
     from raftfs.client import WritableTextFile as WritableTextFile
     from raftfs.client import connect as connect
@@ -125,9 +127,9 @@ __version__ = "0.3.1"
 
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """
-        AsyncClient AsyncLease AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
-        Options Progress ReadableFile ReadWriteFile RestoreSummary Slice SyncSummary Transaction TreeSummary
-        WritableFile WritableTextFile connect
+        AsyncClient AsyncLease AsyncReader AsyncTextReader AsyncTextWriter AsyncWatch AsyncWriter BothSummary Client
+        Held HeldLease Options Progress ReadableFile ReadWriteFile RestoreSummary Slice SyncSummary Transaction
+        TreeSummary Watch WritableFile WritableTextFile connect
     """,
     "raftfs.client.api.uploads": "UnfinishedUpload",
     "raftfs.client.http.body": "Source",

@@ -49,6 +49,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.history import History
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import CorruptData, Diverged, InvalidRequest, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
 from raftfs.models import Bookmark
 from raftfs.models.configuration import SnapshotRecord
@@ -129,7 +130,7 @@ class BackupRun:
                 await self._check_not_diverged(mark)
                 raise
             await self._check_not_diverged(mark)
-            trailer = await asyncio.to_thread(writer.finish)
+            trailer = await run_in_thread(writer.finish)
         return Created(
             backup=manifest.build_backup_info(name, head, trailer),
             new_objects=self._saver.new_objects,
@@ -208,7 +209,7 @@ class BackupRun:
         ]
         configuration = configuration.model_copy(update={"snapshots": snapshots})
         try:
-            lines = await self._write_sections(await asyncio.to_thread(self._open_base), snapshots)
+            lines = await self._write_sections(await run_in_thread(self._open_base), snapshots)
         except CorruptSegment:
             self._full_reason = _CORRUPT_BASE
             lines = await self._write_sections(None, snapshots)
@@ -252,16 +253,16 @@ class BackupRun:
             except Pruned:
                 self._full_reason = _PRUNED
                 return None
-            await asyncio.to_thread(changed.add_paths, base.paths(base.sections["rechecks"]))
+            await run_in_thread(changed.add_paths, base.paths(base.sections["rechecks"]))
             for selected in (changed, copied):
                 for segments in (base.sections["tree"], base.sections["versions"]):
-                    await asyncio.to_thread(self._catalog.add_lines, base.changed_lines(segments, selected))
+                    await run_in_thread(self._catalog.add_lines, base.changed_lines(segments, selected))
         return ClusterExport(self._client, self._revision, since)
 
     async def _prepare_full_comparison(self) -> ClusterExport:
         """Index the small chunks of the previous backup. If it is intact, only newer ones come with the export."""
         previous = self._parent or next(iter(self._earlier), None)
-        is_indexed = previous is not None and await asyncio.to_thread(self._catalog.add_backup, previous.name)
+        is_indexed = previous is not None and await run_in_thread(self._catalog.add_backup, previous.name)
         since = self._parent.header.revision if is_indexed and self._parent is not None else 0
         return ClusterExport(self._client, self._revision, since)
 
@@ -290,7 +291,7 @@ class BackupRun:
             await VersionBackup(export, self._saver, versions, rechecks, omissions).add(changed)
             lines: list[BodyLine] = []
             for section in (tree, versions, rechecks):
-                lines += await asyncio.to_thread(section.finish)
+                lines += await run_in_thread(section.finish)
 
         snapshot_backup = SnapshotBackup(self._client, self._target, self._saver, self._catalog, base)
         sections = await snapshot_backup.add(snapshots, self._revision, omissions)
@@ -310,7 +311,7 @@ class BackupRun:
                     continue
                 files = [FileData(one.path, self._revision, one.chunks, one.data, one.offset) for one in entries]
                 await self._saver.save(files)
-                await asyncio.to_thread(self._write_lines, entries, write)
+                await run_in_thread(self._write_lines, entries, write)
                 size = sum(length for entry in entries for _, length in entry.chunks)
                 self._tally.add(entries[-1].path, size, sum(one.type == "file" and not one.more for one in entries))
 

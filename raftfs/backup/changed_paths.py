@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Final, NamedTuple
@@ -11,6 +10,7 @@ from urllib.parse import quote
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import BadAnswer
 from raftfs.models import version_export as shapes
 
@@ -97,7 +97,7 @@ async def add_reported_changes(
     """Add the changes of the revisions (``since``, ``until``], and those without an event that follow ``cursor``. Add
     the sources of copies to ``copied``. Raises Pruned if the cluster no longer knows them all."""
     async for page in iter_change_pages(client, since, until, cursor):
-        await asyncio.to_thread(_add_page, page, changed, copied)
+        await run_in_thread(_add_page, page, changed, copied)
 
 
 async def iter_change_pages(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections.abc import AsyncIterator, Sequence
 from functools import lru_cache
@@ -13,6 +12,7 @@ from raftfs import limits
 from raftfs.backup.manifest import BackupChunk
 from raftfs.backup.store import Source
 from raftfs.client.http.body import BytesBody, SeekableBody
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import CorruptData, NotFound, RaftfsError
 
 
@@ -75,7 +75,7 @@ class BackupFileBody(SeekableBody):
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for chunk in self._chunks:
             if start < chunk.length:
-                data = BytesBody(await asyncio.to_thread(self._reader.read, chunk))
+                data = BytesBody(await run_in_thread(self._reader.read, chunk))
                 async for piece in data.iter_data_from_offset(start):
                     yield piece
             start = max(0, start - chunk.length)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -17,6 +16,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import CorruptData, NoSuchRoute
 from raftfs.portable.version_export import split_for_urls
 from raftfs.revisions import StoreRevision
@@ -61,10 +61,10 @@ class ChunkSaver:
 
     async def save(self, files: Sequence[FileData]) -> None:
         """Store the chunks that are not backed up yet. Raises CorruptData, and the errors of reading a file."""
-        large, small = await asyncio.to_thread(self._find_missing_chunks, files)
+        large, small = await run_in_thread(self._find_missing_chunks, files)
         await for_each(_batches(large), self._save_as_objects, self._concurrency)
         for batch in _batches(small):
-            await asyncio.to_thread(self._store_bundle, batch, await self._download(batch, self._concurrency))
+            await run_in_thread(self._store_bundle, batch, await self._download(batch, self._concurrency))
 
     def locate(self, chunks: Sequence[tuple[str, int]]) -> list[BackupChunk]:
         """Return where the backup has these chunks, which were saved before. Blocks."""
@@ -94,7 +94,7 @@ class ChunkSaver:
 
     async def _save_as_objects(self, batch: list[_MissingChunk]) -> None:
         found = await self._download(batch, 1)
-        await asyncio.to_thread(self._store_objects, batch, found)
+        await run_in_thread(self._store_objects, batch, found)
         self.new_objects += len(batch)
         self.new_bytes += sum(part.length for part in batch)
 

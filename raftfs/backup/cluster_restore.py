@@ -7,7 +7,6 @@ fails the restore only after everything else has been restored.
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, closing, suppress
@@ -35,6 +34,7 @@ from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.synchronization.methods import Snapshots
 from raftfs.client.synchronization.tree_comparison import RemoteTree
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import Conflict, NotFound, RaftfsError, SnapshotNotFound
 from raftfs.models import SnapshotEntry
 from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SnapshotRecord
@@ -90,7 +90,7 @@ class ClusterRestore:
         if something does."""
         names = {one.name for one in await Snapshots(self._client).list()}
         self._is_unfinished = UNFINISHED_RESTORE in names
-        await asyncio.to_thread(self._index_current_entries)
+        await run_in_thread(self._index_current_entries)
         top_level = set()
         has_files = False
         has_other_times = False
@@ -148,7 +148,7 @@ class ClusterRestore:
         client, info = self._client, self._contents.info
         if self._options.object_lock:
             lines = (line for history in self._histories() for line in history)
-            await asyncio.to_thread(warn_of_compliance_mode, lines)
+            await run_in_thread(warn_of_compliance_mode, lines)
         await self._mark_as_unfinished()
         configuration = self._wanted_configuration()
         await skip_counters(client, self._contents.counters, self._omissions)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Sequence
 from contextlib import closing
@@ -21,6 +20,7 @@ from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.api.cluster import Cluster
 from raftfs.client.progress import ProgressCallback
+from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.disk.private_files import open_private
 
 
@@ -56,17 +56,17 @@ async def create(
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
     cluster_id = (await Cluster(client).status()).cluster_id
-    target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
-    with closing(target), closing(await asyncio.to_thread(BundledChunkCatalog, target)) as catalog:
-        earlier = await asyncio.to_thread(newest_backup_per_history, target)
-        await asyncio.to_thread(target.delete_temporary_files, keep_journal=True)
+    target = await open_in_thread(BackupDirectory.open_or_create, directory, cluster_id)
+    with closing(target), closing(await open_in_thread(BundledChunkCatalog, target)) as catalog:
+        earlier = await run_in_thread(newest_backup_per_history, target)
+        await run_in_thread(target.delete_temporary_files, keep_journal=True)
         # ``translate_disk_full_error`` also covers the manifest, because closing the file flushes its buffer.
         with translate_disk_full_error(directory), open_private(target.unfinished_manifest, "w+b") as file:
             run = BackupRun(client, target, catalog, file, options)
             done = await run.run(cluster_id, earlier)
-            await asyncio.to_thread(target.finish, file, done.backup.name)
+            await run_in_thread(target.finish, file, done.backup.name)
         if run.can_serve_as_base:  # an earlier release would report the seal as an unexpected file
-            await asyncio.to_thread(target.seal, done.backup.name)
+            await run_in_thread(target.seal, done.backup.name)
     await report_backup(client, done.backup, directory, started_s)
     return done
 
@@ -93,10 +93,10 @@ async def create_tar(
 
 async def _write_tar(client: AsyncClient, stream: IO[bytes], where: str, options: BackupOptions) -> Created:
     cluster_id = (await Cluster(client).status()).cluster_id
-    target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
+    target = await open_in_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundledChunkCatalog()) as catalog:
         done = await BackupRun(client, target, catalog, target.manifest, options).run(cluster_id, [])
-        await asyncio.to_thread(target.finish, done.backup.name)
+        await run_in_thread(target.finish, done.backup.name)
         return done
 
 

@@ -37,6 +37,7 @@ from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.synchronization.tree_comparison import RemoteTree
+from raftfs.client.threads import run_in_thread
 from raftfs.disk.file_attributes import MTIME, TIMES, undo_inherited
 from raftfs.errors import (
     AlreadyExists,
@@ -260,7 +261,7 @@ class FileRestore:
         except (CorruptData, NotFound):
             # The cluster can raise these errors, too. Only a fault of the backup lets the restore continue.
             chunks = item.chunks if isinstance(item, FileLine) else []
-            if (fault := await asyncio.to_thread(self._chunk_reader.find_fault, chunks)) is None:
+            if (fault := await run_in_thread(self._chunk_reader.find_fault, chunks)) is None:
                 raise
             self._corrupt.add(pair.path, fault)
 
@@ -278,7 +279,7 @@ class FileRestore:
         """Write small files and directories in one transaction. Return False if the cluster rejects it; the caller
         then writes them individually, so that the error is that of the offending entry."""
         try:
-            tx = await asyncio.to_thread(self._build_transaction, batch)
+            tx = await run_in_thread(self._build_transaction, batch)
         except (CorruptData, NotFound):  # the backup lacks the data of one file
             return False
         started_s = time.monotonic()
@@ -323,7 +324,7 @@ class FileRestore:
     async def _restore_with_author(self, pair: BackupClusterPair, item: EntryLine) -> None:
         """Write one entry in a transaction, because no other request can carry an author."""
         try:
-            await self._client.commit(await asyncio.to_thread(self._build_transaction, [(pair, item)]))
+            await self._client.commit(await run_in_thread(self._build_transaction, [(pair, item)]))
         except (AlreadyExists, PreconditionFailed) as error:
             raise _changed_during_restore(pair.path, error) from None
 
@@ -338,7 +339,7 @@ class FileRestore:
         existing = pair.in_cluster
         data: BackupFileBody | bytes = BackupFileBody(self._chunk_reader, item.chunks)
         if item.size <= limits.BUFFERED_BODY_BYTES_MAX:
-            data = await asyncio.to_thread(self._chunk_reader.read_all, item.chunks)
+            data = await run_in_thread(self._chunk_reader.read_all, item.chunks)
         try:
             written = await self._client.write(
                 pair.path,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Generator
 from contextlib import closing
 from typing import Final, NamedTuple
@@ -17,6 +16,7 @@ from raftfs.backup.tree_comparison import BackupClusterPair, Root
 from raftfs.backup.version_restore import warn_of_compliance_mode
 from raftfs.client import AsyncClient
 from raftfs.client.progress import ProgressCallback
+from raftfs.client.threads import run_in_thread
 from raftfs.portable.configuration_writer import skip_counters
 from raftfs.portable.omissions import Omissions
 
@@ -68,7 +68,7 @@ class PathRestore:
         revision = await files.run(self._preview, self._prepare, report, options.concurrency)
         await self._settings.restore(options.concurrency)
         if not options.is_full:
-            await asyncio.to_thread(self._report_old_versions)
+            await run_in_thread(self._report_old_versions)
         gaps = self._contents.describe_gaps() if options.is_full else []
         return Restored(
             backup=self._contents.info,
@@ -95,7 +95,7 @@ class PathRestore:
 
     async def _prepare(self) -> None:
         if self._options.object_lock:
-            await asyncio.to_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
+            await run_in_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
         if not self._cluster.takes_versions:
             return
         # Applications may have stored the lost cluster's revisions as ETags, and as the version IDs of older gateways.

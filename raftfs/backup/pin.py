@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.synchronization.methods import Snapshots
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import HOLD_PREFIX
@@ -26,17 +27,21 @@ async def pinned_revision(client: AsyncClient, revision: StoreRevision | None = 
     is killed. Raises the errors of ``snapshots.create``.
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
-    revision = (await Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)).revision
+    creating = Snapshots(client).create(name, revision=revision, expires_s=limits.HOLD_S)
+    revision = (await create_or_undo(client._transport, creating, lambda _: _delete(client, name))).revision
     renewing = asyncio.create_task(_keep_renewing(client, name, revision))
     try:
         yield revision
     finally:
         renewing.cancel()
-        await asyncio.gather(renewing, return_exceptions=True)
-        try:
-            await Snapshots(client).delete(name)
-        except RaftfsError as error:
-            log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
+        await asyncio.wait([renewing, clean_up(client._transport, _delete(client, name))])
+
+
+async def _delete(client: AsyncClient, name: str) -> None:
+    try:
+        await Snapshots(client).delete(name)
+    except RaftfsError as error:
+        log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
 
 
 async def _keep_renewing(client: AsyncClient, name: str, revision: StoreRevision) -> None:

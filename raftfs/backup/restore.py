@@ -6,7 +6,6 @@ backups where that is not possible, are written as new versions (``FileRestore``
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import closing
@@ -26,6 +25,7 @@ from raftfs.backup.store import Source
 from raftfs.backup.tree_comparison import Root
 from raftfs.client import AsyncClient
 from raftfs.client.progress import ProgressCallback
+from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.errors import Conflict, InvalidRequest, NotFound, StorageFull
 from raftfs.models.configuration import Section
 from raftfs.portable.configuration import select_paths
@@ -67,11 +67,11 @@ async def restore(
     if the identity does not fit, CorruptData if the backup is corrupt (after all intact files are restored), and any
     error from writing to the cluster.
     """
-    with closing(await asyncio.to_thread(BackupContents, source, name)) as contents:
+    with closing(await open_in_thread(BackupContents, source, name)) as contents:
         omissions = Omissions()
         secrets = None
         if identity is not None and contents.secrets is not None:
-            secrets = await asyncio.to_thread(unseal, contents.secrets, identity, omissions)
+            secrets = await run_in_thread(unseal, contents.secrets, identity, omissions)
         options = ClusterOptions(object_lock, history, secrets, concurrency)
         try:
             return await _restore_everything(client, contents, omissions, options, report)
@@ -129,11 +129,11 @@ async def restore_secrets(
     """Add a backup's tokens, S3 keys, share links and bindings to a cluster, which can be in use, and return notes on
     what was added and left out. Those that the cluster has under the same name stay. Requires ``admin:/`` and data
     format 6. Raises NotFound if the backup has no secrets, and InvalidRequest if the identity does not fit."""
-    with closing(await asyncio.to_thread(BackupContents, source, name)) as contents:
+    with closing(await open_in_thread(BackupContents, source, name)) as contents:
         if contents.secrets is None:
             raise NotFound(f"backup {contents.info.name} has no secrets, because it was created without a recipient")
         omissions = Omissions()
-        secrets = await asyncio.to_thread(unseal, contents.secrets, identity, omissions)
+        secrets = await run_in_thread(unseal, contents.secrets, identity, omissions)
     (await find_capabilities(client)).require_versions("restoring secrets")
     notes = await restore_access(client, secrets, omissions)
     return (*omissions.lines("not restored: "), *notes)
@@ -172,7 +172,7 @@ async def restore_paths(
         if any(paths.is_inside(top, other) for other in tops[:number] + tops[number + 1 :]):
             raise InvalidRequest(f"{top} is specified twice, either directly or through a parent directory")
     roots = [Root(top, top if to is None else paths.normalize(to)) for top in tops]
-    with closing(await asyncio.to_thread(BackupContents, source, name)) as contents:
+    with closing(await open_in_thread(BackupContents, source, name)) as contents:
         cluster = await find_capabilities(client)
         omissions = Omissions()
         selected = select_paths(contents.configuration, tops, Omissions())

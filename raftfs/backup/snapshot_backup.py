@@ -6,7 +6,6 @@ in which the old and the new successor differ. A new snapshot starts with no dif
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, closing
 from typing import NamedTuple
@@ -26,6 +25,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.methods import Snapshots
 from raftfs.client.synchronization.tree_comparison import pair_by_path
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
 from raftfs.models.configuration import SnapshotRecord
 from raftfs.portable.omissions import Omissions
@@ -90,7 +90,7 @@ class SnapshotBackup:
         with closing(ChangedPaths()) as changed:
             await self._add_changes(changed, min(old.base, successor), max(old.base, successor))
             if self._base is not None:
-                await asyncio.to_thread(self._catalog.add_lines, self._base.changed_lines(old.segments, changed))
+                await run_in_thread(self._catalog.add_lines, self._base.changed_lines(old.segments, changed))
             writer = SectionWriter(self._target, "snapshot", old.segments, changed)
             batch: list[_Change] = []
             own = ClusterExport(self._client, revision).whole_entries(changed)
@@ -102,7 +102,7 @@ class SnapshotBackup:
                         await self._add_batch(writer, revision, batch)
                         batch = []
             await self._add_batch(writer, revision, batch)
-            return SnapshotSection(successor, await asyncio.to_thread(writer.finish))
+            return SnapshotSection(successor, await run_in_thread(writer.finish))
 
     async def _add_changes(self, changed: ChangedPaths, older: int, newer: int) -> None:
         """Add the paths at which two trees may differ. The base knows them for its own trees, however old they are."""
@@ -111,8 +111,8 @@ class SnapshotBackup:
             if newer < base.header.revision and not base.has_tree(newer):
                 break
             segments = base.snapshots[older].segments
-            await asyncio.to_thread(changed.add_paths, base.paths(segments))
-            await asyncio.to_thread(self._catalog.add_lines, base.lines(segments))
+            await run_in_thread(changed.add_paths, base.paths(segments))
+            await run_in_thread(self._catalog.add_lines, base.lines(segments))
             older = base.snapshots[older].base
         try:
             if older < newer:
@@ -122,7 +122,7 @@ class SnapshotBackup:
 
     async def _add_batch(self, writer: SectionWriter, revision: StoreRevision, batch: list[_Change]) -> None:
         await self._saver.save([FileData(path, revision, entry.chunks) for path, entry in batch if entry is not None])
-        await asyncio.to_thread(writer.add, ((one.path, self._build_line(one)) for one in batch))
+        await run_in_thread(writer.add, ((one.path, self._build_line(one)) for one in batch))
 
     def _build_line(self, change: _Change) -> Difference:
         if change.entry is None:

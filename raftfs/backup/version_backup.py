@@ -6,7 +6,6 @@ not leave the current files without a backup.
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import aclosing
 from typing import Final
 
@@ -18,6 +17,7 @@ from raftfs.backup.chunk_saver import ChunkSaver, FileData
 from raftfs.backup.cluster_export import ClusterExport
 from raftfs.backup.manifest import RecheckLine, VersionLine
 from raftfs.backup.segments import SectionWriter
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import (
     ChunkUnavailable,
     CorruptData,
@@ -90,9 +90,9 @@ class VersionBackup:
             else:
                 path = batch[0].record.path
                 self._omissions.add("version", UNREADABLE if await self._exists(batch[0]) else DELETED, path)
-                await asyncio.to_thread(self._recheck, path)
+                await run_in_thread(self._recheck, path)
         else:
-            await asyncio.to_thread(self._write_lines, batch)
+            await run_in_thread(self._write_lines, batch)
 
     def _write_lines(self, batch: list[StoredVersion]) -> None:
         for version in batch:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Iterable, Sequence
 
@@ -12,6 +11,7 @@ from raftfs import limits
 from raftfs.backup.chunk_reader import BackupChunkReader, BackupFileBody
 from raftfs.backup.locks import missing_protection
 from raftfs.backup.manifest import BackupChunk, FileLine, VersionLine
+from raftfs.client.threads import run_in_thread
 from raftfs.models import ObjectLock
 from raftfs.portable.omissions import Omissions
 from raftfs.portable.version_writer import Content, VersionWriter
@@ -40,7 +40,7 @@ async def add_history(
             return Content(BackupFileBody(reader, chunks))
         if reader.has_in_memory(chunks):  # a thread would take longer than the work
             return Content(reader.read_all(chunks))
-        return Content(await asyncio.to_thread(reader.read_all, chunks))
+        return Content(await run_in_thread(reader.read_all, chunks))
 
     located: dict[str, BackupChunk] = {chunk.digest: chunk for line in history for chunk in line.chunks}
     await writer.add(path, records, read)

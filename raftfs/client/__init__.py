@@ -26,9 +26,11 @@ if TYPE_CHECKING:
     from raftfs.client.api.transfer import RestoreSummary as RestoreSummary
     from raftfs.client.api.transfer import SyncSummary as SyncSummary
     from raftfs.client.api.transfer import TreeSummary as TreeSummary
+    from raftfs.client.api.watching import AsyncWatch as AsyncWatch
     from raftfs.client.async_client import AsyncClient as AsyncClient
     from raftfs.client.blocking.client import Client as Client
     from raftfs.client.blocking.client import connect as connect
+    from raftfs.client.blocking.iterators import Watch as Watch
     from raftfs.client.blocking.open_files import ReadWriteFile as ReadWriteFile
     from raftfs.client.blocking.open_files import WritableFile as WritableFile
     from raftfs.client.blocking.open_files import WritableTextFile as WritableTextFile
@@ -42,6 +44,7 @@ _MODULES = {
     "AsyncReader": "api.readers",
     "AsyncTextReader": "api.readers",
     "AsyncTextWriter": "api.open_files",
+    "AsyncWatch": "api.watching",
     "AsyncWriter": "api.open_files",
     "BothSummary": "api.transfer",
     "Client": "blocking.client",
@@ -56,6 +59,7 @@ _MODULES = {
     "SyncSummary": "api.transfer",
     "Transaction": "api.transactions",
     "TreeSummary": "api.transfer",
+    "Watch": "blocking.iterators",
     "WritableFile": "blocking.open_files",
     "WritableTextFile": "blocking.open_files",
     "connect": "blocking.client",

@@ -28,7 +28,6 @@ class CallbackRelay:
 
     def __init__(self) -> None:
         self.queue = SimpleQueue[QueuedCallback | None]()
-        self._task: asyncio.Task[Any] | None = None
         self._last: QueuedCallback | None = None
         self._is_stopped = False
 
@@ -48,19 +47,15 @@ class CallbackRelay:
         return relay
 
     async def run(self, call: Coroutine[Any, Any, T]) -> T:
-        self._task = asyncio.current_task()
         _current_relay.set(self)
         try:
             return await call
         finally:
             self._is_stopped = True  # background tasks may have inherited this relay
 
-    async def cancel(self) -> None:
-        """Cancel the call, and wait until it has cleaned up."""
+    def stop(self) -> None:
+        """Drop all further callbacks, because the calling thread no longer runs them."""
         self._is_stopped = True
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
 
     async def wait(self) -> None:
         if not self._is_stopped and self._last is not None and not self._last.returned.done():

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import aclosing
-from typing import Any, ParamSpec, TypeVar, cast, get_args
+from collections.abc import Callable
+from typing import Any, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -34,19 +32,3 @@ def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs
         name = "connect" if isinstance(call, type) else call.__name__
         known = ", ".join(each for each in inspect.signature(call).parameters if each != "self")
         raise TypeError(f"{name}() {wrong}; it takes {known}") from None
-
-
-def flatten_batches(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
-    """Turn an async generator function that yields lists into one that yields their items. ``inspect.unwrap`` returns
-    the original function, which the blocking client uses."""
-
-    @functools.wraps(groups)
-    async def items(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
-        async with aclosing(cast("AsyncGenerator[list[T], None]", groups(*args, **kwargs))) as found:
-            async for group in found:
-                for item in group:
-                    yield item
-
-    (group,) = get_args(inspect.signature(groups, eval_str=True).return_annotation)
-    copy_signature(items, groups, AsyncIterator[get_args(group)])  # type: ignore[misc]
-    return items

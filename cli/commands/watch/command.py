@@ -6,7 +6,7 @@ import time
 from contextlib import AsyncExitStack, aclosing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -21,7 +21,7 @@ from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
     from raftfs.client import AsyncClient
     from raftfs.models import Bookmark, Change, WatchEvent
@@ -130,7 +130,7 @@ async def _run_exec_or_webhook(
 
 
 async def _print_events(client: AsyncClient, path: str, since: StoreRevision | None, count: int | None) -> None:
-    async with aclosing(cast("AsyncGenerator[WatchEvent, None]", client.watch(path, since=since))) as events:
+    async with client.watch(path, since=since) as events:
         seen = 0
         async for event in events:
             output.result(event.model_dump(by_alias=True), *(_change_line(event, change) for change in event.changes))

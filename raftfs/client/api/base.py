@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 from functools import cached_property, partial
 from typing import ClassVar, Self
@@ -31,7 +32,7 @@ class BaseClientMixin(Configured, EarlierAsyncNames):
 
     async def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
-        await self._transport.aclose()
+        await asyncio.shield(self._transport.aclose())
 
     @earlier_name
     def _let_go(self) -> None:

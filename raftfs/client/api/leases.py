@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import builtins
 import math
+import mmap
 import os
 import socket
 import time
 from collections.abc import Coroutine
-from contextlib import suppress
-from typing import Self
+from typing import Any, Self
 from urllib.parse import quote
 
 from raftfs import limits, paths
 from raftfs.client.api.base import BaseClientMixin
+from raftfs.client.api.lease_waiter import LeaseWaiter
 from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
@@ -25,7 +27,12 @@ _RENEWALS_PER_TTL = 3  # so that two renewals may fail before the lease expires
 
 
 class HeldLease:
-    """A lease acquired by this program with ``lease``."""
+    """A lease acquired by this program with ``lease``.
+
+    A forked process can use it like its parent. It can also be pickled for another process. Such a copy does not learn
+    of renewals, so its ``lost`` becomes true within one TTL, but its writes succeed as long as the lease is held.
+    Only the process that acquired a lease renews and releases it.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -59,13 +66,47 @@ class HeldLease:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
 
 
+class _LeaseCopy(HeldLease):
+    """An unpickled lease. Only the cluster knows whether it is still held, and checks that with each write."""
+
+    def __init__(self, name: str, token: int, expires_unix_s: float) -> None:
+        super().__init__(name)
+        self.token = token
+        self._expires_s = time.monotonic() + expires_unix_s - time.time()
+
+    @property
+    def claim(self) -> str:
+        if not self.token:
+            self.check()
+        return f"{quote(self.name)}={self.token}"
+
+    def check(self) -> None:
+        if self.token and self.lost:
+            raise LeaseLost(
+                f"this pickled copy of the lease {self.name} cannot tell whether it is still held: check it in the "
+                "process that acquired it, or pass it to a write",
+                outcome="not_applied",
+            )
+        super().check()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _pickle_as_copy(self)
+
+
+def _pickle_as_copy(lease: HeldLease) -> tuple[Any, ...]:
+    """Monotonic clocks differ between machines, so the expiry is converted to wall-clock time."""
+    expires_unix_s = 0.0 if lease.lost else time.time() + lease._expires_s - time.monotonic()
+    return _LeaseCopy, (lease.name, lease.token, expires_unix_s)
+
+
 class LeaseMixin(BaseClientMixin):
     def lease(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
     ) -> AsyncLease:  # fmt: skip
         """Hold a lease (a distributed lock that expires) for the duration of a ``with`` block, or an ``async with``
-        block for ``AsyncClient``. The lease is renewed in the background and released when the block ends.
+        block for ``AsyncClient``. The lease is renewed in the background and released when the block ends. Clients
+        that wait for it get their turns in order of arrival.
 
         - ``ttl_s``: the lease expires after this many seconds if the process dies or cannot reach the cluster.
         - ``holder``: a description shown to other clients. The default is the host name and process ID.
@@ -88,10 +129,11 @@ class Leases(Namespace[C]):
         timeout: float | None = None,
     ) -> LeaseEntry:  # fmt: skip
         """Acquire a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is the same as
-        for ``lease``. Raises LeaseHeld, Forbidden."""
-        holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
-        body = build_model(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
-        return await self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
+        for ``lease``. This call neither waits nor takes a place among those that do. Pass the result to writes as
+        ``lease``. Raises LeaseHeld, Forbidden."""
+        body = _build_request(name, holder, ttl_s)
+        acquiring = self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
+        return await create_or_undo(self._client._transport, acquiring, lambda entry: self.release(name, entry.token))
 
     @call(was="lease_renew")
     async def renew(
@@ -115,38 +157,67 @@ class Leases(Namespace[C]):
         return (await self._get("/v1/leases", LeaseList, timeout)).leases
 
 
+def _build_request(name: str, holder: str | None, ttl_s: float) -> LeaseRequest:
+    holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
+    return build_model(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
+
+
 class AsyncLease(HeldLease):
     """The asynchronous context manager returned by ``AsyncClient.lease``. It can be entered only once."""
 
     def __init__(self, calls: LeaseMixin, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
+        self._shared_expiry = memoryview(mmap.mmap(-1, 8)).cast("d")  # forked processes see renewals and the release
         super().__init__(paths.normalize(name))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
         self._renewal_task: asyncio.Task[None] | None = None
+        self._owner_pid: int | None = None  # of the process that must release the lease
+
+    @property
+    def _expires_s(self) -> float:
+        return self._shared_expiry[0]
+
+    @_expires_s.setter
+    def _expires_s(self, time_s: float) -> None:
+        self._shared_expiry[0] = time_s
+
+    @property
+    def _is_renewed_here(self) -> bool:
+        return self._owner_pid == os.getpid()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _pickle_as_copy(self)
 
     async def __aenter__(self) -> Self:
         if self._renewal_task is not None:
             raise RuntimeError(f"the lease {self.name} can be entered only once: call `lease` again for a new one")
+        _build_request(self.name, self._holder, self._ttl_s)  # reject invalid arguments before waiting
         deadline_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
-        while True:
-            # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
-            sent_s = time.monotonic()
-            try:
-                entry = await Leases(self._calls).acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
-                if time.monotonic() < sent_s + self._ttl_s:
+        async with LeaseWaiter(self._calls._transport, self.name) as waiter:
+            while True:
+                await waiter.wait_for_turn(deadline_s)
+                try:
+                    await self._acquire()
                     break
-                # After slow retries the lease may have expired. Release it, or it would block the next attempt.
-                with suppress(RaftfsError):
-                    await Leases(self._calls).release(self.name, entry.token)
-                if time.monotonic() >= deadline_s:
-                    raise LeaseHeld(f"the lease {self.name} expired before the server responded")
-            except LeaseHeld:
-                left_s = deadline_s - time.monotonic()
-                if left_s <= 0:
-                    raise
-                await asyncio.sleep(min(left_s, limits.LEASE_ASK_S_MAX, self._ttl_s / _RENEWALS_PER_TTL))
-        self.token, self._expires_s = entry.token, sent_s + self._ttl_s
+                except LeaseHeld:
+                    left_s = deadline_s - time.monotonic()
+                    if left_s <= 0:
+                        raise
+                pause_s = limits.CLIENT_RETRY_DELAY_S_MIN if waiter.has_queue else limits.LEASE_ASK_S_MAX
+                await asyncio.sleep(min(left_s, pause_s, self._ttl_s / _RENEWALS_PER_TTL))
+        self._owner_pid = os.getpid()
         self._renewal_task = asyncio.create_task(self._renew_until_lost(), name=f"renewal of {self.name}")
         return self
+
+    async def _acquire(self) -> None:
+        # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
+        expires_s = time.monotonic() + self._ttl_s
+        entry = await Leases(self._calls).acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
+        if time.monotonic() >= expires_s:
+            # After slow retries the lease may have expired. Release it, or it would block the next attempt.
+            await asyncio.wait([clean_up(self._calls._transport, Leases(self._calls).release(self.name, entry.token))])
+            raise LeaseHeld(f"the lease {self.name} expired before the server responded")
+        self.token = entry.token
+        self._expires_s = expires_s
 
     async def _renew_until_lost(self) -> None:
         while not self.lost:
@@ -163,7 +234,11 @@ class AsyncLease(HeldLease):
                 continue  # there may be time for another attempt
             self._renewal_error = ""
             self._expires_s = sent_s + self._ttl_s
+        self._mark_lost()
+
+    def _mark_lost(self) -> None:
         self._lost = True
+        self._expires_s = 0.0
 
     async def wait_lost(self) -> None:
         """Wait until the lease is lost, so that the program can stop the work that the lease protects."""
@@ -172,21 +247,30 @@ class AsyncLease(HeldLease):
         if not self._renewal_task.cancelled():  # otherwise its block has ended, so it is lost already
             await asyncio.shield(self._renewal_task)
 
+    async def _exit_in_background(self) -> None:
+        clean_up(self._calls._transport, self.__aexit__(KeyboardInterrupt))
+
     async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         assert self._renewal_task is not None, "it was not entered"
+        if not self._is_renewed_here:  # a forked process leaves its parent's block, or it has ended before
+            return
+        self._owner_pid = None
         lost = self.lost
+        left_s = max(0.01, self._expires_s - time.monotonic())
         self._renewal_task.cancel()
+        self._mark_lost()
+        if not lost:
+            releasing = asyncio.create_task(Leases(self._calls).release(self.name, self.token, timeout=left_s))
+            try:
+                await asyncio.shield(releasing)
+            except asyncio.CancelledError:
+                clean_up(self._calls._transport, releasing)
+                raise
+            except LeaseLost:
+                lost = True
+            except RaftfsError:
+                pass  # the lease will expire anyway
         await asyncio.gather(self._renewal_task, return_exceptions=True)
-        self._lost = True
-        try:
-            if not lost:
-                await Leases(self._calls).release(
-                    self.name, self.token, timeout=max(0.01, self._expires_s - time.monotonic())
-                )
-        except LeaseLost:
-            lost = True
-        except RaftfsError:
-            pass  # the lease will expire anyway
         if lost and kind is None:
             raise LeaseLost(
                 f"the lease {self.name} was lost before it was released{self._renewal_error}: another client may have "

@@ -15,7 +15,7 @@ from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
-from raftfs.client.signatures import flatten_batches
+from raftfs.client.iterators import BatchIterator, flatten_batches
 from raftfs.client.time_parsing import Moment
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
@@ -283,7 +283,7 @@ class ListingMixin(BaseClientMixin):
         return await self._fetch_json(request, ExportPage)
 
     @earlier_name
-    async def _export_pages(
+    def _export_pages(
         self,
         path: StorePath = "/",
         *,
@@ -308,16 +308,19 @@ class ListingMixin(BaseClientMixin):
             )
             return await send_page_request(send, request, skip_pruned=skip_pruned)
 
-        body, url = await fetch_page(None)
-        while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
-            next_page = asyncio.create_task(fetch_page(cursor))
-            try:
-                yield await asyncio.to_thread(export_pages.decode_page, body, url)
-                body, url = await next_page
-            finally:
-                next_page.cancel()
-                await asyncio.gather(next_page, return_exceptions=True)
-        yield await asyncio.to_thread(export_pages.decode_page, body, url)
+        async def pages() -> AsyncGenerator[builtins.list[TreePage], None]:
+            body, url = await fetch_page(None)
+            while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
+                next_page = asyncio.create_task(fetch_page(cursor))
+                try:
+                    yield [await asyncio.to_thread(export_pages.decode_page, body, url)]
+                    body, url = await next_page
+                finally:
+                    next_page.cancel()
+                    await asyncio.gather(next_page, return_exceptions=True)
+            yield [await asyncio.to_thread(export_pages.decode_page, body, url)]
+
+        return BatchIterator(pages())
 
 
 async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
+import time
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
+from functools import partial
+from typing import Self, TypeAlias
 
 import aiohttp
 
@@ -13,14 +16,102 @@ from raftfs.client.api.history import History, since_query_params
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
-from raftfs.client.signatures import flatten_batches
-from raftfs.errors import BadAnswer, NoSuchRoute
+from raftfs.client.iterators import BatchIterator
+from raftfs.client.options import check_duration
+from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 from raftfs.revisions import StoreRevision
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
+_Connect: TypeAlias = Callable[
+    [StoreRevision | Bookmark | None], AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]
+]
+
+
+class AsyncWatch(BatchIterator[WatchEvent]):
+    """The iterator that ``AsyncClient.watch`` returns. An ``async with`` block starts it at once, so that it sees all
+    later changes, and closes it at the end. A cancelled ``anext`` or ``poll`` neither ends it nor loses an event."""
+
+    def __init__(self, connect: _Connect, since: StoreRevision | Bookmark | None, timeout_s: float | None) -> None:
+        self._abandoned = asyncio.Event()  # set from a cancelled wait until the next one
+        super().__init__(_batches_of_events(connect, since, self._abandoned))
+        self._timeout_s = timeout_s
+
+    async def _wait_for_batch(self, timeout_s: float | None = None) -> None:
+        self._abandoned.clear()
+        try:
+            await super()._wait_for_batch(timeout_s)
+        except asyncio.CancelledError:
+            self._abandoned.set()
+            raise
+
+    async def __aenter__(self) -> Self:
+        if not self._has_started:
+            await self._wait_for_batch()
+            self._accept_batch()
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.aclose()
+
+    async def __anext__(self) -> WatchEvent:
+        event = await self.poll(self._timeout_s)
+        if event is None:
+            raise StopAsyncIteration if self.closed else self._timeout_error()
+        return event
+
+    async def poll(self, timeout: float | None) -> WatchEvent | None:
+        """Return the next event, or None if there is none within ``timeout`` seconds or the watch is closed."""
+        for left_s in poll_timeouts(timeout):
+            if self._items or self.closed:
+                break
+            await self._wait_for_batch(left_s)
+            self._accept_batch()
+        return self._pop()
+
+    def close(self) -> None:
+        """End the iteration, also one that is waiting. Any thread or signal handler may call this."""
+        self._stop()
+
+    @property
+    def closed(self) -> bool:
+        """True after ``close``, and after an error other than that of ``timeout``."""
+        return self._batches is None
+
+    def _pop(self) -> WatchEvent | None:
+        try:
+            return self._items.popleft()
+        except IndexError:
+            return None
+
+    def _timeout_error(self) -> DeadlineExceeded:
+        return DeadlineExceeded(f"the watch has received no event for {self._timeout_s:g} s")
+
+
+def poll_timeouts(timeout_s: float | None) -> Iterator[float | None]:
+    """Yield the time that is left, at least once and until it has run out."""
+    while timeout_s is None:
+        yield None
+    end_s = time.monotonic() + timeout_s
+    yield timeout_s
+    while (left_s := end_s - time.monotonic()) > 0:
+        yield left_s
+
+
+async def _batches_of_events(
+    connect: _Connect, since: StoreRevision | Bookmark | None, abandoned: asyncio.Event
+) -> AsyncGenerator[list[WatchEvent], None]:
+    """Yield the events of each step; the first batch shows that the watch has started. An abandoned watch disconnects
+    at its next event or heartbeat, because the traceback of a cancelled task can keep it alive for long."""
+    while True:
+        async with aclosing(connect(since)) as steps:
+            since, events = await anext(steps)
+            while not abandoned.is_set():
+                yield events
+                since, events = await anext(steps)
+        yield events
 
 
 class WatchMixin(ListingMixin):
@@ -34,27 +125,28 @@ class WatchMixin(ListingMixin):
             await History(self).bookmark(found := Bookmark(revision=revision))
             return found
 
-    @flatten_batches
-    async def watch(
-        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None
-    ) -> AsyncIterator[list[WatchEvent]]:
-        """Watch a path and everything below it. Yields each change exactly once and in order, as it happens. The
-        iterator never ends.
+    def watch(
+        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
+    ) -> AsyncWatch:
+        """Watch a path and everything below it. The iterator yields each change exactly once and in order, as it
+        happens, until any thread or signal handler calls its ``close``.
 
-        Each event holds the ``changes`` of one atomic operation and their ``revision``. ``since``: start after this
-        revision (for example that of a listing), or after the ``bookmark`` of the last event that your program
-        processed. By default, the watch starts when iteration begins. If a server fails, the client resumes on another
-        server without missing or repeating events.
+        Each event holds the ``changes`` of one atomic operation and their ``revision``. If a server fails, the client
+        resumes on another server without missing or repeating events.
+
+        - ``since``: start after this revision (for example that of a listing), or after the ``bookmark`` of the last
+          event that your program processed. By default, the watch starts when iteration or its ``with`` block begins.
+        - ``timeout``: raise DeadlineExceeded after waiting this many seconds for an event. The watch continues, and you
+          can iterate again. None waits indefinitely.
 
         Raises Pruned if the changes after ``since`` are no longer retained, and Diverged if the store's history no
         longer includes that bookmark or an event that was already yielded. In both cases, list the directory again and
         resume from the revision of that listing. Raises Forbidden, and Unavailable if no server is reachable within the
         client's deadline.
         """
-        async with aclosing(self._watch_with_bookmarks(path, since)) as steps:
-            async for _, events in steps:
-                if events:
-                    yield events
+        if timeout is not None:
+            check_duration("timeout", timeout)
+        return AsyncWatch(partial(self._watch_with_bookmarks, path), since, timeout)
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False

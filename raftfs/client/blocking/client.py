@@ -8,29 +8,32 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVar, cast, get_args, overload
 
 from raftfs import limits
-from raftfs.client.api.leases import AsyncLease, HeldLease
+from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
+from raftfs.client.blocking.iterators import BlockingIterator, Watch
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 from raftfs.client.blocking.reader import RawReader, ReadableFile
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.compatibility.earlier_methods import add_method, earlier_name
 from raftfs.compatibility.earlier_names import EarlierBlockingNames
-from raftfs.models import Entry
+from raftfs.models import Bookmark, Entry
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -56,40 +59,19 @@ def blocking_method(
     return run
 
 
-def lazy_iterator_method(
-    call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
+def iterator_method(
+    call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]], *, is_eager: bool = False
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """Wrap an ``AsyncClient`` iterator method as a lazy, blocking one. For speed, items cross threads in batches."""
-    groups = inspect.unwrap(call)
+    """Wrap an ``AsyncClient`` iterator method as a blocking one. ``is_eager``: fetch the first batch during the call,
+    so that errors are raised there."""
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        for group in client._iterate_on_loop(lambda c: call_with_usage_hint(groups, c, *args, **kwargs)):
-            yield from group
+        source = call_with_usage_hint(call, client._get_runtime().client, *args, **kwargs)
+        iterator = BlockingIterator(client._run_on_loop, cast("BatchIterator[T]", source))
+        if is_eager:
+            iterator._fetch()
+        return iterator
 
-    return _copy_iterator_signature(run, call)
-
-
-def eager_iterator_method(
-    call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
-) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """Like ``lazy_iterator_method``, but fetch the first batch during the call, so that errors are raised there."""
-    groups = inspect.unwrap(call)
-
-    def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        remaining = client._iterate_on_loop(lambda c: call_with_usage_hint(groups, c, *args, **kwargs))
-        return chain_groups(next(remaining, ()), remaining)
-
-    def chain_groups(first: Iterable[T], remaining: Iterator[Iterable[T]]) -> Iterator[T]:
-        yield from first
-        for group in remaining:
-            yield from group
-
-    return _copy_iterator_signature(run, call)
-
-
-def _copy_iterator_signature(
-    run: Callable[Concatenate[Client, P], Iterator[T]], call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]]
-) -> Callable[Concatenate[Client, P], Iterator[T]]:
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     (item,) = get_args(inspect.signature(call).return_annotation)
     copy_signature(run, call, Iterator[item])  # type: ignore[valid-type]
@@ -177,19 +159,6 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         runtime = self._get_runtime()
         return runtime.thread.run(call(runtime.client), relay)
 
-    def _iterate_on_loop(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
-        runtime = self._get_runtime()
-        source = cast("AsyncGenerator[T, None]", call(runtime.client))
-
-        async def step() -> T | None:
-            return await anext(source, None)
-
-        try:
-            while (item := runtime.thread.run(step())) is not None:
-                yield item
-        finally:
-            runtime.thread.spawn(source.aclose())
-
     read = blocking_method(AsyncClient.read)
     stat = blocking_method(AsyncClient.stat)
     exists = blocking_method(AsyncClient.exists)
@@ -217,10 +186,15 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     list_page = blocking_method(AsyncClient.list_page)
     revision = blocking_method(AsyncClient.revision)
 
-    list = eager_iterator_method(AsyncClient.list)
-    glob = lazy_iterator_method(AsyncClient.glob)
-    walk = lazy_iterator_method(AsyncClient.walk)
-    watch = lazy_iterator_method(AsyncClient.watch)
+    list = iterator_method(AsyncClient.list, is_eager=True)
+    glob = iterator_method(AsyncClient.glob)
+    walk = iterator_method(AsyncClient.walk)
+
+    @with_docstring_of(AsyncClient.watch)
+    def watch(
+        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
+    ) -> Watch:
+        return Watch(self._run_on_loop, self._get_runtime().client.watch(path, since=since, timeout=timeout))
 
     @earlier_name
     @with_docstring_of(AsyncClient.iterdir)
@@ -305,13 +279,16 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
     ) -> Iterator[HeldLease]:  # fmt: skip
-        async def enter(client: AsyncClient) -> AsyncLease:
-            return await client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout).__aenter__()
-
-        held = self._run_on_loop(enter)
-        with ExitStack() as stack:
-            stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
-            yield held
+        runtime = self._get_runtime()
+        held = runtime.client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout)
+        try:
+            runtime.thread.run(held.__aenter__())
+            with ExitStack() as stack:
+                stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
+                yield held
+        finally:
+            if held._is_renewed_here:  # an interrupt came just outside of the block
+                runtime.thread.spawn(held._exit_in_background())
 
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)

@@ -30,6 +30,7 @@ class Request:
 
     - ``ok_statuses``: the expected statuses; empty means the defaults for the method.
     - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
+    - ``is_held``: the server delays its response, so the caller has one of ``Transport.held_request_permits``.
     - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
     - ``pending``: the first attempt, if it has already been sent.
     - ``on_retry``: called with the reason before each retry.
@@ -49,6 +50,7 @@ class Request:
     pending: PendingRequest | None = None
     on_retry: Callable[[str], None] | None = None
     payload: BaseModel | None = field(default=None, repr=False)  # it may contain a secret
+    is_held: bool = False
 
     @property
     def filenames(self) -> tuple[str | None, str | None]:

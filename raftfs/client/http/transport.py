@@ -307,7 +307,7 @@ class Transport:
             data, body = body.data, None
         long_body = body is not None
         self.get_session(long_body=long_body)
-        limiter = self._limiters[long_body]
+        limiter = self._held_limiter if request.is_held else self._limiters[long_body]
         idle_s = self._idle_timeout_s(request, direct=direct)
         watchdog = IdleWatchdog(idle_s, deadline, limiter)
         if body is not None:
@@ -488,13 +488,15 @@ class Transport:
         self._sessions = {}
 
     def _reset_loop_state(self) -> None:
-        """Create the connection limiters. Large transfers have their own, so that small requests never wait for
-        them."""
+        """Create the connection limiters. Large transfers and held requests have their own, so that small requests,
+        such as the renewal of a lease, never wait for them."""
         self._limiters = {
             False: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX),
             True: ConnectionLimiter(self._transfers_max),
         }
         self.download_limiter = ConnectionLimiter(self._transfers_max)
+        self._held_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self.held_request_permits = asyncio.Semaphore(limits.CLIENT_CONNECTIONS_MAX)
         self._liveness = LivenessProber(self._probe_liveness)
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
@@ -510,16 +512,20 @@ class Transport:
             headers={"User-Agent": "raftfs-python"},
         )
 
-    def start_background_task(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+    def start_background_task(
+        self, work: Coroutine[None, None, None], context: contextvars.Context | None = None
+    ) -> asyncio.Task[None]:
         """Run ``work`` independently of the current call, until ``aclose`` cancels it."""
-        task = asyncio.create_task(work, context=contextvars.Context())
+        task = asyncio.create_task(work, context=context or contextvars.Context())
         self._background_tasks.add(task)
         task.add_done_callback(self._background_tasks.discard)
         return task
 
-    def start_cleanup(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+    def start_cleanup(
+        self, work: Coroutine[None, None, None], context: contextvars.Context | None = None
+    ) -> asyncio.Task[None]:
         """Like ``start_background_task``, but ``aclose`` gives the work a moment to finish."""
-        task = self.start_background_task(work)
+        task = self.start_background_task(work, context)
         self._cleanups.add(task)
         task.add_done_callback(self._cleanups.discard)
         return task

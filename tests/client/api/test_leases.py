@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import multiprocessing
+import pickle
+import sys
+import time
+from concurrent.futures import ProcessPoolExecutor
 
 import pytest
 
-from raftfs import AsyncClient, Client
+from raftfs import AsyncClient, Client, limits
 from raftfs.client import Transaction
 from raftfs.client.api.open_files import AsyncWriter, Opening
 from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
+from tests.support.scripted_server import ScriptedServer, problem, raw
 
 
 async def test_lease_is_renewed_until_it_is_released(fs: AsyncClient, folder: str) -> None:
@@ -100,3 +106,103 @@ async def test_fenced_block_rejects_calls_without_a_lease_argument(fs: AsyncClie
         await fs.set_quota(folder, files_max=20)
     assert (await fs.quota(folder)).files_max == 10
     await fs.set_quota(folder, files_max=30)
+
+
+async def test_more_waiters_than_connections_take_turns_and_do_not_block_the_renewal(
+    fs: AsyncClient, folder: str
+) -> None:
+    turns: list[int] = []
+
+    async def take_turns(number: int) -> None:
+        for _ in range(2):
+            async with fs.lease(folder):
+                turns.append(number)
+
+    count = limits.CLIENT_CONNECTIONS_MAX + 20
+    async with asyncio.TaskGroup() as group, fs.lease(folder, ttl_s=60) as lease:
+        for number in range(count):
+            group.create_task(take_turns(number))
+        async with asyncio.timeout(60):
+            while not fs._transport._held_limiter.is_exhausted:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        await asyncio.sleep(limits.LEASE_ASK_S_MAX)  # the others have their tickets by now
+        assert not fs._transport._limiters[False].is_exhausted
+        await fs.lease_renew(folder, lease.token)
+    assert len(turns) == 2 * count
+    # A waiter is skipped if a busy machine stalls it, so the order need not be exact.
+    assert len(set(turns[:count])) > 0.9 * count
+
+
+async def test_waiter_that_times_out_gives_up_its_place(fs: AsyncClient, folder: str) -> None:
+    entry = await fs.lease_acquire(folder, holder="first", ttl_s=60)
+    with pytest.raises(InvalidRequest, match="ttl_s"):
+        await fs.lease(folder, ttl_s=0).__aenter__()
+    with pytest.raises(LeaseHeld, match="first holds the lease") as raised:
+        await fs.lease(folder, timeout=0.2).__aenter__()
+    assert raised.value.outcome == "not_applied"
+    await fs.lease_release(folder, entry.token)
+    async with fs.lease(folder, timeout=0):
+        pass
+
+
+async def test_waiter_polls_a_server_without_queues(quick: AsyncClient, scripted: ScriptedServer) -> None:
+    entry = b'{"name": "/job", "token": 7, "holder": "me", "acquired_ms": 1, "expires_ms": 2}'
+    unknown = problem(404, "no_such_route")
+    granted = raw(b"HTTP/1.1 201 Created\r\nConnection: close\r\n\r\n" + entry)
+    released = raw(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+    scripted.steps = [unknown, problem(409, "lease_held", "not_applied"), unknown, granted, released]
+    async with quick.lease("/job", ttl_s=600) as lease:
+        assert lease.token == 7
+    assert [seen.target.split("?")[0] for seen in scripted.seen] == [
+        *["/v1/waiters/job", "/v1/leases"] * 2,
+        "/v1/leases/job",
+    ]
+
+
+def test_result_of_acquire_fences_writes(blocking: Client, folder: str) -> None:
+    entry = blocking.lease_acquire(f"{folder}/ü =")
+    blocking.write(folder, b"1", lease=entry)
+    blocking.lease_release(entry.name, entry.token)
+    with pytest.raises(LeaseLost):
+        blocking.write(folder, b"2", lease=entry)
+
+
+def test_spawned_worker_writes_while_the_lease_is_held(blocking: Client, folder: str) -> None:
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        with blocking.lease(folder, ttl_s=3) as lease:
+            copy = pickle.loads(pickle.dumps(lease))
+            copy.check()
+            while not copy.lost:
+                time.sleep(0.1)
+            with pytest.raises(LeaseLost, match="cannot tell"):
+                copy.check()
+            pool.submit(blocking.write, folder, b"1", lease=copy).result()
+        with pytest.raises(LeaseLost, match="nobody holds it now"):
+            pool.submit(blocking.write, folder, b"2", lease=copy).result()
+    assert blocking.read(folder) == b"1"
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs fork")
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning")
+def test_forked_worker_sees_renewals_and_the_release_but_does_not_release(blocking: Client, folder: str) -> None:
+    context = multiprocessing.get_context("fork")
+    has_left = context.Event()
+    block = blocking.lease(folder, ttl_s=3)
+
+    def work() -> None:
+        time.sleep(3)
+        lease.check()
+        blocking.write(folder, b"1", lease=lease)
+        block.__exit__(None, None, None)  # as `sys.exit` does after `os.fork`
+        has_left.set()
+        while not lease.lost:
+            time.sleep(0.05)
+
+    with block as lease:
+        worker = context.Process(target=work, daemon=True)
+        worker.start()
+        assert has_left.wait(60)
+        blocking.append(folder, b"2", lease=lease)
+    worker.join(60)
+    assert worker.exitcode == 0
+    assert blocking.read(folder) == b"12"

@@ -9,9 +9,8 @@ import subprocess
 import sys
 import time
 import typing
-from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pytest
 
@@ -102,10 +101,9 @@ def test_listing_switches_threads_once_per_page(server_url: str, folder: str) ->
     class SwitchCountingClient(Client):
         changes = 0
 
-        def _iterate_on_loop(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
-            for found in super()._iterate_on_loop(call):
-                self.changes += 1
-                yield found
+        def _run_on_loop(self, *arguments: Any) -> Any:
+            self.changes += 1
+            return super()._run_on_loop(*arguments)
 
     with SwitchCountingClient(server_url) as fs:
         with fs.transaction() as tx:
@@ -120,10 +118,10 @@ def test_listing_switches_threads_once_per_page(server_url: str, folder: str) ->
         ):
             fs.changes = 0
             assert [entry.name for entry in call()] == names
-            assert fs.changes == pages
+            assert fs.changes == pages + 1  # one more finds the end
         fs.changes = 0
         assert list(fs.walk(folder)) == [(folder, [], names)]
-        assert fs.changes == 1
+        assert fs.changes == 2
 
 
 def test_client_connects_lazily_and_is_unusable_after_close(server_url: str) -> None:

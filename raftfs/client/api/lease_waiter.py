@@ -1,0 +1,80 @@
+"""A client's place in the queue of a lease. See ``server.service.files.lease_queues`` for the leader's side."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from functools import partial
+from typing import Self
+
+from raftfs import limits
+from raftfs.client.http.cancellation import clean_up
+from raftfs.client.http.encoding import quote_path
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response, read_response_as_model
+from raftfs.client.http.transport import Transport
+from raftfs.errors import LeaseHeld, NoSuchRoute, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.models import LeaseTurn
+from raftfs.net.tokens import make_key
+
+
+class LeaseWaiter:
+    """Keeps its place for the duration of an ``async with`` block, which ends by acquiring the lease or by raising."""
+
+    def __init__(self, transport: Transport, name: str) -> None:
+        self._transport = transport
+        self._target = f"/v1/waiters{quote_path(name)}"
+        self._query = {"waiter": make_key()}
+        self._permit: asyncio.Task[bool] | None = None  # done once the server may hold this waiter's requests
+        self.has_queue = True  # False if the server is too old
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
+        if self._permit is not None and not self._permit.cancel():
+            self._transport.held_request_permits.release()
+        if error is None or not self.has_queue:
+            return
+        query = {"waiter": self._query["waiter"]}
+        request = Request("DELETE", self._target, query=query, timeout_s=limits.LEASE_HOLD_S_MAX)
+        leaving = clean_up(self._transport, self._transport.send(request, read_response))
+        if isinstance(error, LeaseHeld):  # the caller's next attempt must not wait behind this one
+            await asyncio.wait([leaving])
+
+    async def wait_for_turn(self, deadline_s: float) -> None:
+        """Return when it is time to try the acquisition. Raises LeaseHeld at the monotonic time ``deadline_s``."""
+        while True:
+            sent_s = time.monotonic()
+            wait_s = max(0.0, min(deadline_s - sent_s, limits.LEASE_HOLD_S_MAX, self._transport.options.attempt_s / 2))
+            # The first request is never held, so that the waiter has its ticket before a failover.
+            has_permit = self._permit is not None and self._permit.done()
+            turn = await self._request_turn(wait_s if has_permit else 0.0)
+            if turn is None or turn.is_due:
+                return
+            if time.monotonic() >= deadline_s:
+                raise LeaseHeld(turn.detail, outcome="not_applied")
+            if self._permit is None:
+                self._permit = asyncio.create_task(self._transport.held_request_permits.acquire())
+            # No time is left if the request was held. Otherwise this client or the server is at its limit.
+            pause_s = sent_s + min(wait_s, limits.LEASE_ASK_S_MAX) - time.monotonic()
+            if has_permit:
+                await asyncio.sleep(pause_s)
+            else:
+                await asyncio.wait([self._permit], timeout=pause_s)
+
+    async def _request_turn(self, wait_s: float) -> LeaseTurn | None:
+        request = Request("POST", self._target, query={**self._query, "wait": f"{wait_s:.3f}"}, is_held=wait_s > 0)
+        try:
+            turn = await self._transport.send(request, partial(read_response_as_model, LeaseTurn))
+        except NoSuchRoute:
+            self.has_queue = False
+            return None
+        except UnknownOutcome as error:  # a frontend takes every POST for a write
+            raise Unavailable(f"waiting for the lease failed: {error.detail}", outcome="not_applied") from error
+        except RaftfsError as error:
+            error.outcome = "not_applied"
+            raise
+        self.has_queue = True
+        self._query["ticket"] = str(turn.ticket)
+        return turn

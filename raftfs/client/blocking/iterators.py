@@ -1,0 +1,83 @@
+"""The blocking side of ``client.iterators``. For speed, only fetching a batch switches threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Generator
+from typing import Any, Self, TypeAlias, TypeVar
+
+from raftfs.client.api.watching import AsyncWatch, poll_timeouts
+from raftfs.client.iterators import BatchIterator
+from raftfs.models import WatchEvent
+
+T = TypeVar("T")
+RunOnLoop: TypeAlias = Callable[[Callable[[Any], Coroutine[Any, Any, Any]]], Any]
+
+
+class BlockingIterator(Generator[T, None, None]):
+    """Behaves like a generator, except that a KeyboardInterrupt neither ends it nor loses a batch."""
+
+    def __init__(self, run: RunOnLoop, source: BatchIterator[T]) -> None:
+        self._run = run  # keeps the client alive
+        self._source = source
+
+    def __next__(self) -> T:
+        while True:
+            try:
+                return self._source._items.popleft()
+            except IndexError:
+                pass
+            if not self._fetch():
+                raise StopIteration
+
+    def _fetch(self, timeout_s: float | None = None) -> bool:
+        """Wait for the next batch, which may be empty. Return False at the end."""
+        if self._source._batches is not None:
+            self._run(lambda _: self._source._wait_for_batch(timeout_s))
+        return self._source._accept_batch()
+
+    def close(self) -> None:
+        self._source._stop()
+
+    def send(self, value: None) -> T:
+        return self.__next__()
+
+    def throw(self, kind: Any, error: Any = None, trace: Any = None) -> T:
+        self.close()
+        raise kind if error is None else error
+
+
+class Watch(BlockingIterator[WatchEvent]):
+    """The iterator that ``Client.watch`` returns. A ``with`` block starts it at once, so that it sees all later
+    changes, and closes it at the end. A KeyboardInterrupt neither ends it nor loses an event."""
+
+    _source: AsyncWatch
+
+    def __enter__(self) -> Self:
+        if not self._source._has_started:
+            self._fetch()
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.close()
+
+    def __next__(self) -> WatchEvent:
+        event = self.poll(self._source._timeout_s)
+        if event is None:
+            raise StopIteration if self.closed else self._source._timeout_error()
+        return event
+
+    def poll(self, timeout: float | None) -> WatchEvent | None:
+        """Return the next event, or None if there is none within ``timeout`` seconds or the watch is closed."""
+        for left_s in poll_timeouts(timeout):
+            if self._source._items or not self._fetch(left_s):
+                break
+        return self._source._pop()
+
+    def close(self) -> None:
+        """End the iteration, also one that is waiting. Any thread or signal handler may call this."""
+        self._source.close()
+
+    @property
+    def closed(self) -> bool:
+        """True after ``close``, and after an error other than that of ``timeout``."""
+        return self._source.closed

@@ -1,0 +1,49 @@
+"""Replacements for ``asyncio.to_thread``, whose thread keeps running after its caller is cancelled.
+
+Use them for work that changes local files, or uses something that the caller closes or unlocks. Do not use them for
+work that may block indefinitely, such as reading a pipe.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Callable
+from functools import partial
+from typing import ParamSpec, Protocol, TypeVar
+
+
+class _Closeable(Protocol):
+    def close(self) -> object: ...
+
+
+P = ParamSpec("P")
+T = TypeVar("T")
+R = TypeVar("R", bound=_Closeable | None)
+
+
+async def run_in_thread(call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    """Run a function in a thread. A cancellation takes effect only when it has returned."""
+    return await _finish_despite_cancellation(partial(call, *args, **kwargs), lambda _: None)
+
+
+async def open_in_thread(call: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    """Like ``run_in_thread``, but close the result if the caller was cancelled."""
+    return await _finish_despite_cancellation(
+        partial(call, *args, **kwargs), lambda result: None if result is None else result.close()
+    )
+
+
+async def _finish_despite_cancellation(call: Callable[[], T], discard: Callable[[T], object]) -> T:
+    running = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+
+    def discard_result(_: object) -> None:
+        if running.exception() is None:
+            discard(running.result())
+
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        running.add_done_callback(discard_result)  # also runs if a second cancellation ends the wait
+        await asyncio.wait([running])
+        raise
