@@ -50,8 +50,9 @@ class AccessKeyCache:
     default outlasts the requests on the fast paths, which have no task.
     """
 
-    def __init__(self, options: Options, *, idle_s: float | None = None) -> None:
+    def __init__(self, options: Options, *, idle_s: float | None = None, refresh_s: float = _REFRESH_S) -> None:
         self._options = options
+        self._refresh_s = refresh_s
         self._idle_s = _IDLE_S + options.deadline_s if idle_s is None else idle_s
         self._next_eviction_s = 0.0
         self.gateway_store = GatewayClient.from_options(options)
@@ -106,7 +107,7 @@ class AccessKeyCache:
             return None
         if not self._has_credentials:
             self.nodes_check_tokens = nodes_check_keys
-        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= _REFRESH_S:
+        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= self._refresh_s:
             self.nodes_check_tokens = (await self.gateway_store.auth.whoami()).name is not None
             self._auth_checked_s = now_s
         if len(self._secrets) >= _CACHED_KEYS_MAX:
@@ -147,7 +148,7 @@ class AccessKeyCache:
             return None
         read_s, secret = cached
         age_s = time.monotonic() - read_s
-        if age_s < _REFRESH_S or access_key in self._reads_in_flight:
+        if age_s < self._refresh_s or access_key in self._reads_in_flight:
             return secret
         if age_s < _CACHE_TTL_S:
             self.start_secret_read(access_key)

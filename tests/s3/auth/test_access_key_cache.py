@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import math
 
 import pytest
 
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.s3.auth import access_keys
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from tests.s3.conftest import Endpoint
-from tests.support.clusters import WAIT_S_MAX
 
 
 async def test_idle_key_is_evicted_and_its_client_closed_once_its_requests_have_ended(endpoint: Endpoint) -> None:
@@ -40,19 +37,14 @@ async def test_idle_key_is_evicted_and_its_client_closed_once_its_requests_have_
         await keys.close()
 
 
-async def test_secret_in_use_is_refreshed_before_it_expires(
-    endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(access_keys, "_REFRESH_S", 0.0)
-    monkeypatch.setattr(access_keys, "_CACHE_TTL_S", math.inf)
-    secret = endpoint.fs.token_create("refreshed", ["reader:/"], s3=True)
-    keys = AccessKeyCache(endpoint.fs.options)
+async def test_secret_in_use_is_refreshed_before_it_expires(endpoint: Endpoint) -> None:
+    secret = endpoint.fs.admin.tokens.create("refreshed", ["reader:/"], s3=True)
+    keys = AccessKeyCache(endpoint.fs.options, refresh_s=0)
     try:
         await keys.get_secret("refreshed")
-        endpoint.fs.token_revoke("refreshed")
+        tasks_before = asyncio.all_tasks()
         assert keys.cached_secret("refreshed") == secret
-        async with asyncio.timeout(WAIT_S_MAX):
-            while keys.cached_secret("refreshed") is not None:  # noqa: ASYNC110 - nothing signals the refresh
-                await asyncio.sleep(0.01)
+        (refresh,) = asyncio.all_tasks() - tasks_before
+        assert await refresh == secret
     finally:
         await keys.close()
