@@ -28,7 +28,7 @@ TASKS = {task: tuple(name for name in names if hasattr(raftfs.Client, name)) for
 WITHOUT_NEW_NAME = {
     "Client.from_options": "`Client(...)` with the same arguments",
     "Client.iterdir": link("Client.list"),
-    "AsyncClient.commit": link("AsyncClient.transaction"),
+    "AsyncClient.commit": link("Client.transaction"),
     "AsyncClient.export_page": f"{link('Client.list_page')} with `recursive=True`, or [backups](#backups)",
     "AsyncClient.export_pages": f"{link('Client.list')} with `recursive=True`, or [backups](#backups)",
     "AsyncClient.fetch_files": link("Client.get_tree"),

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from raftfs.client import AsyncClient
-from raftfs.client.doctor import fetch_disk_usage
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service.cluster.disk_advice import SharedFiles, advise
 
@@ -19,7 +18,7 @@ async def test_usage_is_measured_in_an_older_data_format(tmp_path: Path, version
     async with InProcessCluster(tmp_path, nodes=1, version=version) as cluster, AsyncClient(cluster.urls) as fs:
         await fs.write("/f", os.urandom(100_000))
         await fs.write("/f", os.urandom(1000))
-        [member] = await fetch_disk_usage(fs)
+        [member] = await fs.admin.cluster.usage()
     sizes = {use.kind: use.bytes for use in member.uses}
     assert (sizes["files"], sizes["history"], member.advice) == (1000, 100_000, [])
 
@@ -28,7 +27,7 @@ async def test_each_member_counts_only_the_replicas_that_it_stores(tmp_path: Pat
     async with InProcessCluster(tmp_path, nodes=3) as cluster, AsyncClient(cluster.urls) as fs:
         await fs.cluster_place(copies=2, witness="n3")
         await fs.write("/f", os.urandom(100_000), ack="all")
-        members = await fetch_disk_usage(fs)
+        members = await fs.admin.cluster.usage()
     assert [use.bytes for member in members for use in member.uses if use.kind == "files"] == [100_000, 100_000, 0]
 
 
