@@ -19,8 +19,12 @@ from django.utils import timezone
 from django.utils.deconstruct import deconstructible
 
 from raftfs import limits, paths
-from raftfs.client.blocking.client import connect
+from raftfs.client.async_client import AsyncClient
+from raftfs.client.blocking.client import Client, connect
+from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.buffered_upload import BufferedUpload, StagedBody
 from raftfs.client.http.encoding import file_url_path
+from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound
 from raftfs.paths import StorePath
 
@@ -50,7 +54,7 @@ class Storage(storage.Storage):
     def save(self, name: str | None, content: Any, max_length: int | None = None) -> str:
         """Save a file atomically and return its name. If another upload takes the name first, choose a new one."""
         name = content.name if name is None else name
-        with _rewindable(content) as source:
+        with self._resendable(content) as source:
             for _ in range(_SAVE_ATTEMPTS_MAX - 1):
                 with suppress(AlreadyExists):
                     return super().save(name, source, max_length)
@@ -58,13 +62,30 @@ class Storage(storage.Storage):
 
     def _save(self, name: str, content: Any) -> str:
         content_type, compression = mimetypes.guess_type(name)
-        with _rewindable(content) as source:  # Django's static file storages call this method directly
-            source.seek(0)
-            self.client.write(
-                self._store_path(name), source, if_absent=not self.allow_overwrite, parents=True,
-                content_type=None if compression else content_type,
-            )  # fmt: skip
+        path = self._store_path(name)
+        options: dict[str, Any] = {"if_absent": not self.allow_overwrite, "parents": True}
+        options["content_type"] = None if compression else content_type
+        with self._resendable(content) as source:  # Django's static file storages call this method directly
+            if isinstance(source, _Stream):
+                source.store(path, options)
+            else:
+                source.seek(0)
+                self.client.write(path, source, **options)
         return name
+
+    @contextmanager
+    def _resendable(self, content: Any) -> Iterator[File]:
+        """Yield the content in a form that ``_save`` can store again under another name."""
+        file = content if hasattr(content, "chunks") else File(content)
+        if isinstance(file, _Stream) or (_is_local_and_seekable(file) and isinstance(file.read(0), bytes)):
+            yield file
+        elif getattr(self._save, "__func__", None) is _OWN_SAVE:
+            with _Stream(file, self.client) as stream:
+                yield stream
+        else:  # the ``_save`` of a subclass may read the content itself, once for each name
+            with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=settings.FILE_UPLOAD_TEMP_DIR) as spool:
+                spool.writelines(_iter_bytes(file))
+                yield File(spool)
 
     def _open(self, name: str, mode: str = "rb") -> File:
         return _StoredFile(self, name, mode)
@@ -121,6 +142,43 @@ class Storage(storage.Storage):
         return path
 
 
+_OWN_SAVE: Final = Storage._save
+
+
+class _Stream(File):
+    """Content that is read only once. It is sent to an upload, which can then be committed under any name."""
+
+    def __init__(self, content: File, client: Client) -> None:
+        super().__init__(content)
+        self._client = client
+        self._upload: BufferedUpload | None = None
+        self._body: SeekableBody | None = None
+
+    def store(self, path: str, options: dict[str, Any]) -> None:
+        if self._body is None:
+            self._body = self._send(path)
+        if not isinstance(self._body, StagedBody):
+            self._client.write(path, self._body, **options)
+            return
+        # Unlike ``write``, a transaction leaves the upload intact if the name is taken.
+        with translate_if_absent_failure(options["if_absent"], path), self._client.transaction() as tx:
+            tx.write(path, self._body, **options)
+
+    def _send(self, path: str) -> SeekableBody:
+        async def start(client: AsyncClient) -> BufferedUpload:
+            return BufferedUpload(client._transport, path)
+
+        run = self._client._run_on_loop
+        upload = self._upload = run(start)
+        for chunk in _iter_bytes(self.file):  # on this thread, which the content's database connection may require
+            upload.write_blocking(upload.size, memoryview(chunk), lambda: run(lambda _: upload.wait_for_space()))
+        return run(lambda _: upload.finish())
+
+    def __exit__(self, *exception: object) -> None:
+        if self._upload is not None:
+            self._upload.fail(ValueError("the content has been saved or discarded"))
+
+
 class _StoredFile(File):
     """An open file. Django's ``File`` would look on the local disk to reopen it or to find its size."""
 
@@ -158,21 +216,13 @@ class _StoredFile(File):
         self.file.__exit__(*exception)  # discards the written data after an exception
 
 
-@contextmanager
-def _rewindable(content: Any) -> Iterator[File]:
-    """Yield the content as a local, seekable binary file, so that it can be sent again. Anything else is spooled."""
-    file = content if hasattr(content, "chunks") else File(content)
-    if _is_local_and_seekable(file) and isinstance(file.read(0), bytes):
-        yield file
-        return
-    with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=settings.FILE_UPLOAD_TEMP_DIR) as spool:
-        for chunk in file.chunks():
-            spool.write(chunk.encode() if isinstance(chunk, str) else chunk)
-        yield File(spool)
+def _iter_bytes(file: File) -> Iterator[bytes]:
+    for chunk in file.chunks():
+        yield chunk.encode() if isinstance(chunk, str) else chunk
 
 
 def _is_local_and_seekable(file: File) -> bool:
-    """A file that is not local may read from the storage's own client, which cannot upload and serve it at once."""
+    """Any other file is read once and in order, because seeking in it may be slow or impossible."""
     try:
         while isinstance(file, File):
             file = file.file

@@ -36,6 +36,8 @@ SECTIONS = {
         "UPLOAD_EXPIRY_S_DEFAULT": "Lifetime of an unfinished upload that can be resumed (default)",
         "PRIVATE_UPLOAD_IDLE_S": "Time that other uploads outlive a client or gateway that died or is cut off",
         "MOUNT_UPLOAD_IDLE_S": "Time that the uploaded parts of an unsaved file outlive a dead or cut-off mount",
+        "WRITTEN_FILE_IDLE_S": "Longest pause of an open file or stream; time that its parts outlive a killed program",
+        "WRITE_BUFFERS_BYTES_MAX": "Memory for all open files and streams that one client writes",
         "ARCHIVE_ENTRIES_MAX": "Files in a ZIP download",
         "THUMBNAIL_PICTURE_BYTES_MAX": "Size of an image that gets a thumbnail",
     },

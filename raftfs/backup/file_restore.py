@@ -307,7 +307,7 @@ class FileRestore:
                 body = data if is_large else self._chunk_reader.read_all(item.chunks)
                 tx.write(
                     pair.path,
-                    body,  # type: ignore[arg-type]
+                    body,
                     if_absent=existing is None,
                     if_match=None if existing is None else existing.revision,
                     content_type=item.content_type,

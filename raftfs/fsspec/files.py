@@ -18,7 +18,7 @@ from fsspec.spec import AbstractBufferedFile
 
 from raftfs.client.api.open_files import AsyncWriter, encoding_for_append, parse_mode
 from raftfs.client.time_parsing import Moment
-from raftfs.fsspec.transaction import SpooledFile
+from raftfs.fsspec.transaction import TransactionFile
 from raftfs.models import Entry
 from raftfs.revisions import StoreRevision
 
@@ -52,7 +52,7 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         **options: Any,
     ) -> None:
         kind = parse_mode(mode)
-        self._writer: AsyncWriter | SpooledFile | None = None
+        self._writer: AsyncWriter | TransactionFile | None = None
         self._is_committed = False
         self._block = b""  # the data in which ``readuntil`` searches
         self._block_start = 0
@@ -106,15 +106,20 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         self._block_start = start
 
     def write(self, data: Any) -> int:
-        if self._writer is not None and self._writer.closed:  # fsspec would buffer the data
+        """Bypass fsspec's buffer, which would take megabytes for each open file."""
+        if self._writer is None:
+            raise ValueError(f"{self.path} is not open for writing")
+        if self.closed or self._writer.closed:
             raise ValueError(f"{self.path} is closed, or its transaction has ended")
-        written: int = super().write(data)
-        return written
+        view = memoryview(data)
+        if view.nbytes:
+            content = self._writer._content
+            content.write_blocking(content.size, view.cast("B"), lambda: sync(self.fs.loop, content.wait_for_space))
+        self.loc += view.nbytes
+        return view.nbytes
 
     def _upload_chunk(self, final: bool = False) -> bool:
-        assert self._writer is not None
-        sync(self.fs.loop, self._writer.write, self.buffer.getvalue())
-        if final and (self.autocommit or isinstance(self._writer, SpooledFile)):
+        if final and (self.autocommit or isinstance(self._writer, TransactionFile)):
             self._close_writer()
         return True
 
@@ -128,8 +133,12 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
     def _close_writer(self) -> None:
         assert self._writer is not None
         if self._writer.closed:
-            raise ValueError(f"cannot commit {self.path}, because its data was discarded")
-        sync(self.fs.loop, self._writer.close)
+            raise ValueError(f"cannot commit {self.path}, because it was discarded, or its transaction has ended")
+        try:
+            sync(self.fs.loop, self._writer.close)
+        except BaseException as error:  # after Ctrl-C, fsspec would let the call continue
+            self._writer._content.fail(error)
+            raise
         self._is_committed = True
 
     def discard(self) -> None:

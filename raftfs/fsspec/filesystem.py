@@ -30,6 +30,7 @@ from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.open_files import parse_mode
 from raftfs.client.api.transfer import for_each
 from raftfs.client.connections import Connection
+from raftfs.client.http.buffered_upload import BufferedUpload
 from raftfs.client.local.names import safe_local_path
 from raftfs.client.options import Options
 from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
@@ -48,7 +49,7 @@ from raftfs.errors import (
 from raftfs.fsspec import urls
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
-from raftfs.fsspec.transaction import RaftfsTransaction, SpooledFile
+from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
 from raftfs.fsspec.urls import SCHEME
 from raftfs.models import Entry
 from raftfs.revisions import StoreRevision
@@ -535,7 +536,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     async def open_async(
         self, path: str, mode: str = "rb", revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
-    ) -> AsyncReader | AsyncWriter | SpooledFile:
+    ) -> AsyncReader | AsyncWriter | TransactionFile:
         """Open a file for reading or writing bytes with ``await``."""
         kind = parse_mode(mode)
         if "b" not in mode:
@@ -547,10 +548,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return await self.client.open_reader(path, revision=await self.find_revision(revision, at))
         self._require_writable()
         running = RaftfsTransaction.current(self)
-        if running is not None and kind == "w":  # not checked now, because the path may change before the commit
-            return SpooledFile(running, path, kind, 0)
-        writer = await self.client.open_writer(path, kind, parents=True)
-        return writer if running is None else SpooledFile(running, path, kind, writer.tell())
+        if running is None:
+            return await self.client.open_writer(path, kind, parents=True)
+        position = 0
+        if kind != "w":  # "w" is not checked now, because the path may change before the commit
+            position = (await self.client.open_writer(path, kind, parents=True)).tell()
+        return TransactionFile(running, path, kind, position, BufferedUpload(self.client._transport, path))
 
     # Versions
 

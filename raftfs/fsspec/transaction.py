@@ -10,15 +10,15 @@ from __future__ import annotations
 import asyncio
 import warnings
 from contextvars import ContextVar
-from tempfile import SpooledTemporaryFile
 from typing import Final, Self
 
 from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
 from raftfs.client.api.open_files import ModeLetter
+from raftfs.client.http.buffered_upload import BufferedUpload, StagedBody
 from raftfs.client.http.responses import translate_if_absent_failure
-from raftfs.limits import BUFFERED_BODY_BYTES_MAX
+from raftfs.limits import INLINE_BYTES_MAX
 from raftfs.models import Entry
 
 _active_transactions: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar(
@@ -39,7 +39,7 @@ class RaftfsTransaction:
         self._has_failed = False  # one of the nested blocks raised an exception
         self.changes = Transaction()
         self.files: list[object] = []  # fsspec adds each file that is opened for writing
-        self.spooled_files: list[SpooledFile] = []  # the data of these files
+        self.written_files: list[TransactionFile] = []  # the data of these files
 
     @staticmethod
     def current(fs: AsyncFileSystem) -> RaftfsTransaction | None:
@@ -66,16 +66,19 @@ class RaftfsTransaction:
         try:
             if commit and self._has_failed:
                 raise ValueError("nothing was changed, because a nested transaction was aborted")
-            unfinished = [file.path for file in self.spooled_files if not file.closed]
+            unfinished = [file.path for file in self.written_files if not file.closed]
             if commit and unfinished:
                 raise ValueError(f"nothing was changed, because these files are still open: {', '.join(unfinished)}")
+            failed = [file.path for file in self.written_files if not (file.is_added or file.is_aborted)]
+            if commit and failed:
+                raise ValueError(f"nothing was changed, because these files could not be written: {', '.join(failed)}")
             if commit and self.changes.operations:
                 with translate_if_absent_failure(not self.changes.conditions):
                     sync(self.fs.loop, self.fs.client.commit, self.changes)
         finally:
             self.changes._end()  # a task that was created in the block may outlive it
-            for file in self.spooled_files:
-                file.discard_buffer()
+            for file in self.written_files:
+                file.end()
 
     def __enter__(self) -> Self:
         self.start()
@@ -90,51 +93,65 @@ class RaftfsTransaction:
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 
 
-class SpooledFile:
-    """A file written in a transaction, buffered locally until the commit. It has the methods of ``AsyncWriter``."""
+class TransactionFile:
+    """A file written in a transaction, whose upload waits for the commit. It has the methods of ``AsyncWriter``."""
 
     entry: Entry | None = None
     closed = False
 
-    def __init__(self, transaction: RaftfsTransaction, path: str, kind: ModeLetter, position: int) -> None:
+    def __init__(
+        self, transaction: RaftfsTransaction, path: str, kind: ModeLetter, position: int, content: BufferedUpload
+    ) -> None:
         self.path = path
         self._changes = transaction.changes
-        self._is_added = False  # ``close`` has added the file to the transaction
         self._kind = kind
-        self._position = position
-        self._file = SpooledTemporaryFile(BUFFERED_BODY_BYTES_MAX)  # noqa: SIM115 - the transaction reads it later
-        transaction.spooled_files.append(self)
+        self._start = position
+        self._content = content
+        self._lock = asyncio.Lock()
+        self.is_added = False  # ``close`` has added the file to the transaction
+        self.is_aborted = False  # the program has discarded it, so the transaction can commit without it
+        transaction.written_files.append(self)
 
     async def write(self, data: bytes) -> int:
         self._require_open()
-        self._position += len(data)
-        return await asyncio.to_thread(self._file.write, data)
+        view = memoryview(data).cast("B")
+        try:
+            async with self._lock:
+                await self._content.append(view)
+        except BaseException as error:
+            self._content.fail(error)
+            raise
+        return len(view)
 
     def tell(self) -> int:
-        return self._position
+        return self._start + self._content.size
 
     async def close(self) -> None:
         """Add the file to the transaction."""
-        if self._is_added:
+        if self.is_added:
             return
         self._require_open()
         self.closed = True
-        self._file.seek(0)
-        changes = self._changes
+        async with self._lock:
+            body = await self._content.finish(in_memory_bytes_max=INLINE_BYTES_MAX)
+        if not isinstance(body, StagedBody):
+            self._content.discard()  # other files must not wait for this memory until the commit
         if self._kind == "a":
-            changes.append(self.path, self._file.read(), parents=True)
+            self._changes.append(self.path, body, parents=True)
         else:
-            changes.write(self.path, self._file, if_absent=self._kind == "x", parents=True)
-        self._is_added = True
+            self._changes.write(self.path, body, if_absent=self._kind == "x", parents=True)
+        self.is_added = True
 
     def _require_open(self) -> None:
         if self.closed:
             raise ValueError(f"{self.path} is closed, or its transaction has ended")
 
     async def abort(self) -> None:
-        if not self._is_added:
-            self.discard_buffer()
+        if not self.is_added:
+            self.is_aborted |= self._content.error is None and not self.closed
+            self.end()
 
-    def discard_buffer(self) -> None:
+    def end(self) -> None:
+        """Delete the upload, unless the transaction has consumed it. Any thread may call this."""
         self.closed = True
-        self._file.close()
+        self._content.fail(ValueError(f"{self.path} is closed, or its transaction has ended"))

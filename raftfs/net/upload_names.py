@@ -23,7 +23,7 @@ from raftfs import limits
 MULTIPART_ID: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
 """The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
 
-_OWNER: Final = re.compile(r"raftfs-tmp-([1-9][0-9]{0,3})-[0-9a-f]{20}")
+_OWNER: Final = re.compile(r"raftfs-tmp-([1-9][0-9]{0,4})-[0-9a-f]{20}")
 _PART: Final = re.compile(rf"s3[bp]-({MULTIPART_ID.pattern})-([0-9]{{5}})-([0-9a-f]{{16}})")
 _OLDER_PART_DATA: Final = re.compile(rf"s3b-({MULTIPART_ID.pattern})-[0-9a-f]{{16}}")
 

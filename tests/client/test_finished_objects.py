@@ -115,7 +115,7 @@ async def test_an_error_after_close_is_not_replaced(fs: AsyncClient, blocking: C
 
 
 async def cancel_a_write(file: AsyncWriter) -> None:
-    writing = asyncio.create_task(file.write(LARGE * 8))
+    writing = asyncio.create_task(file.write(LARGE * 32))
     await asyncio.sleep(0)
     writing.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -134,8 +134,8 @@ def test_close_after_a_failed_write_reports_no_success(blocking: Client, folder:
     with blocking.lease(folder) as lease:
         file = blocking.open(folder, "wb", lease=lease)
     with pytest.raises(LeaseLost):
-        file.write(LARGE * 8)
-    with pytest.raises(ValueError, match=r"discarded|closed"):
+        file.write(LARGE * 32)
+    with pytest.raises(LeaseLost):
         file.close()
 
 

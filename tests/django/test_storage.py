@@ -24,7 +24,7 @@ from django.core.management import call_command
 from django.db import connection, models
 from django.test import override_settings
 
-from raftfs import Client
+from raftfs import Client, limits
 from raftfs.django import Storage
 from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
@@ -99,6 +99,31 @@ def test_streams_are_saved_and_overwriting_is_optional() -> None:
     for content, stored in ((io.StringIO("é"), "é".encode()), (Stream(), b"streamed"), (File(io.BytesIO()), b"")):
         assert storage.save("a", content) == "a"
         assert storage.client.read("/d/a") == stored
+
+
+@pytest.mark.parametrize("overrides_save", [False, True])
+def test_a_large_stream_is_saved_although_its_name_is_taken_meanwhile(
+    overrides_save: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Reversing(Storage):
+        def _save(self, name: str, content: Any) -> str:
+            return super()._save(name, ContentFile(b"".join(content.chunks())[::-1]))
+
+    class Overtaken(Reversing if overrides_save else Storage):  # type: ignore[misc]
+        def get_available_name(self, name: str, max_length: int | None = None) -> str:
+            found = super().get_available_name(name, max_length)
+            self.client.write("/a", b"first")
+            return found
+
+    class Stream:
+        read = io.BytesIO(data := os.urandom(3 * 2**20)).read
+
+    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", 2**20)
+    storage = Overtaken()
+    with override_settings(FILE_UPLOAD_TEMP_DIR=None if overrides_save else tmp_path / "missing"):
+        name = storage.save("a", Stream())
+    assert storage.client.read("/a") == b"first"
+    assert storage.client.read(f"/{name}") == (Stream.data[::-1] if overrides_save else Stream.data)
 
 
 def test_a_stored_file_can_be_saved_under_another_name() -> None:

@@ -6,9 +6,8 @@ import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import replace
 from functools import partial
-from typing import Any, Final, Literal, overload
+from typing import Any, Final, Literal, Unpack, overload
 
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
@@ -22,10 +21,13 @@ from raftfs.client.api.open_files import (
     encoding_for_append,
     parse_mode,
 )
+from raftfs.client.api.open_options import OpenOptions, ReadOptions, WriteOptions, check_write_options, select_options
 from raftfs.client.api.readers import AsyncReader, AsyncTextReader
+from raftfs.client.api.writing import send_body, send_stream
 from raftfs.client.callbacks import call_for_result
 from raftfs.client.http import encoding
-from raftfs.client.http.body import Bytes, SeekableBody, Source, open_body
+from raftfs.client.http.body import Bytes, Source, StreamBody, open_body
+from raftfs.client.http.buffered_upload import BufferedUpload
 from raftfs.client.http.download import (
     check_byte_range,
     enforce_call_timeout,
@@ -34,10 +36,8 @@ from raftfs.client.http.download import (
     pin_file_version,
 )
 from raftfs.client.http.encoding import Ack
-from raftfs.client.http.private_uploads import PrivateUploads
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
-from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.disk.file_attributes import for_new_contents
@@ -50,6 +50,7 @@ from raftfs.errors import (
     NotFound,
     PreconditionFailed,
     RaftfsError,
+    RangeNotSatisfiable,
 )
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
@@ -158,13 +159,13 @@ class FileOperationsMixin(ListingMixin):
         """Create or replace a file atomically, and return its new entry.
 
         - ``data``: bytes, a binary file object, or a synchronous or asynchronous iterable of bytes. An iterable is
-          streamed; once more than 1 MiB of it has been consumed, a failure is not retried.
+          sent in parts, like a file from ``open``, so it survives the death of a server and may pause for up to a day.
         - ``if_absent``: write only if the path does not exist; otherwise raise AlreadyExists.
         - ``if_match``: write only if the file has this revision (compare-and-swap); otherwise raise PreconditionFailed.
         - ``content_type``, ``metadata``: stored with the file.
         - ``parents``: create missing parent directories.
         - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
-        - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
+        - ``checksum``: send a SHA-256 checksum for the server to verify. A seekable file is read twice for this.
         - ``in_place``: modify the file instead of replacing it. It keeps its ``file_id``, so programs that have it open
           on a mount see the new content. This has no effect before data format 6.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
@@ -282,27 +283,18 @@ class FileOperationsMixin(ListingMixin):
     ) -> Entry:  # fmt: skip
         target = encoding.file_url_path(path)
         body = await open_body(data)
-        if body.size is None and not parents:
-            with adding_hints_to_errors(no_directory=_PARENTS_HINT):
-                await self._check_parent_directory(path)
-        if checksum:
-            headers |= await encoding.compute_digest_header(body.chunks())
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         query |= encoding.object_lock_query_params(object_lock)
         if public:
             query["acl"] = "public-read"  # an older node would ignore a header, but rejects this
-        large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
-        resumable = large and method == "PUT" and isinstance(body, SeekableBody)
-        request = Request(
-            method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large,
-            timeout_s=timeout, upload=body.upload if resumable else None,
-        )  # fmt: skip
+        request = Request(method, target, query=query, headers=headers, body=body, mutation=True, timeout_s=timeout)
         with adding_hints_to_errors(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
-            if not resumable or body.upload is not None:
-                return await self._fetch_json(request, Entry)
-            async with PrivateUploads(self._transport) as uploads:
-                upload = ResumableUpload.unstarted(uploads.add())
-                return await self._fetch_json(replace(request, upload=upload), Entry)
+            if not isinstance(body, StreamBody):
+                return await send_body(self, request, body, checksum=checksum)
+            if not parents:
+                await self._check_parent_directory(path)
+            upload = BufferedUpload(self._transport, paths.normalize(path), ack=ack, checksum=checksum, timeout=timeout)
+            return await send_stream(self, request, body, upload)
 
     async def _check_parent_directory(self, path: StorePath) -> None:
         """Raise NotFound or NotADirectory unless the parent of ``path`` is a directory.
@@ -495,14 +487,20 @@ class FileOperationsMixin(ListingMixin):
         )
 
     @overload
-    def open(self, path: StorePath, mode: Literal["rb"]) -> Opening[AsyncReader]: ...
+    def open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> Opening[AsyncReader]: ...
     @overload
     def open(
-        self, path: StorePath, mode: Literal["wb", "xb", "ab"], *, parents: bool = ..., lease: HeldLease | None = ...
+        self, path: StorePath, mode: Literal["wb", "xb", "ab"], **options: Unpack[WriteOptions]
     ) -> Opening[AsyncWriter]: ...
     @overload
     def open(
-        self, path: StorePath, mode: Literal["r", "rt"] = ..., *, encoding: str = ..., errors: str = ...
+        self,
+        path: StorePath,
+        mode: Literal["r", "rt"] = ...,
+        *,
+        encoding: str = ...,
+        errors: str = ...,
+        **options: Unpack[ReadOptions],
     ) -> Opening[AsyncTextReader]: ...
     @overload
     def open(
@@ -512,8 +510,7 @@ class FileOperationsMixin(ListingMixin):
         *,
         encoding: str = ...,
         errors: str = ...,
-        parents: bool = ...,
-        lease: HeldLease | None = ...,
+        **options: Unpack[WriteOptions],
     ) -> Opening[AsyncTextWriter]: ...
 
     def open(
@@ -523,40 +520,42 @@ class FileOperationsMixin(ListingMixin):
         *,
         encoding: str = "utf-8",
         errors: str = "strict",
-        parents: bool = False,
-        lease: HeldLease | None = None,
+        **options: Unpack[OpenOptions],
     ) -> Opening[Any]:
         """Open a file: ``with fs.open(path, "rb") as file``. With ``AsyncClient``, use ``async with`` or ``await``, and
         await the file's methods.
 
         - ``mode``: "rb" reads, "wb" creates or replaces the file, "xb" creates it only if it does not exist, and "ab"
           appends. "r", "w", "x" and "a" are the corresponding text modes.
-        - ``parents``, ``lease``: the same as for ``write``.
+        - ``options``: for "r", those of ``read``, such as ``revision`` and ``at``; ``start`` is the first position, and
+          the file ends at ``stop``. For "w" and "x", those of ``write``, such as ``if_match``, ``content_type``,
+          ``metadata``, ``parents`` and ``lease``. For "a", those of ``append``. ``timeout`` limits the opening and each
+          request of a written file, but not how long the file is open.
 
         A file opened for reading is seekable, and keeps reading the same version regardless of concurrent writes.
         Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
         an exception. Do not wrap it in ``io.TextIOWrapper``, which closes it even after an exception and so publishes
-        a partial file; use a text mode.
+        a partial file; use a text mode. A written file survives the death of any one server and a pause of up to a day.
 
         With ``Client``, a written file can also ``seek`` and ``truncate``, except in append mode, and "w+b" can read
-        what it has written. Such a file is kept in a local temporary file, and is uploaded when it is closed.
-        ``seekable`` (only for ``Client``) controls this:
+        what it has written. ``seekable`` (only for ``Client``) controls this:
 
-        - None: stream the data until the first seek, which must come within the first 256 MiB. ``zipfile``
-          always streams.
-        - True: use the temporary file from the start, for seeks after any amount of data.
-        - False: always stream, and use no local disk space.
+        - None: send the data as it is written. Bytes that overwrite sent data are kept until the file is closed, beyond
+          1 MiB in a temporary file. With ``checksum``, the file cannot seek.
+        - True: keep the whole file in a temporary file, and upload it when it is closed. "w+b" always does this.
+        - False: the file cannot seek.
 
         Raises NotFound (for writing: if the parent directory does not exist and ``parents`` is not set), AlreadyExists,
-        IsADirectory, and ValueError for an unsupported mode.
+        IsADirectory, PreconditionFailed, and ValueError for an unsupported mode or an option that does not fit it.
         """
         kind = parse_mode(mode)
+        selected = select_options(kind, options)
 
         async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":
-                reader = await self.open_reader(path)
+                reader = await self._start_reading(path, **selected)
                 return reader if "b" in mode else AsyncTextReader(reader, encoding, errors)
-            writer = await self.open_writer(path, kind, parents=parents, lease=lease)
+            writer = await self._start_writing(path, kind, **selected)
             if "b" in mode:
                 return writer
             return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
@@ -565,11 +564,8 @@ class FileOperationsMixin(ListingMixin):
 
     @earlier_name
     async def _open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:
-        """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
-        as ``open``."""
-        query = {} if revision is None else {"revision": str(revision)}
-        with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            return AsyncReader(self._transport, await pin_file_version(self._transport, path, query, None))
+        """Like ``open`` with the mode "rb"."""
+        return await self._start_reading(path, revision=revision)
 
     @earlier_name
     async def _open_writer(
@@ -580,23 +576,49 @@ class FileOperationsMixin(ListingMixin):
         parents: bool = False,
         lease: HeldLease | None = None,
     ) -> AsyncWriter:
-        """Open a file for writing bytes: "w" creates or replaces it, "x" creates it exclusively, "a" appends to it.
+        """Like ``open`` with the mode "wb", "xb" or "ab"."""
+        return await self._start_writing(path, kind, parents=parents, lease=lease)
 
-        "x" raises AlreadyExists if the path exists, either now or when the file is closed. Raises IsADirectory, and
-        NotFound if the parent directory does not exist and ``parents`` is not set.
-        """
+    async def _start_reading(self, path: StorePath, **options: Unpack[ReadOptions]) -> AsyncReader:
+        timeout = options.get("timeout")
+        start = options.get("start", 0)
+        stop = options.get("stop")
+        check_byte_range(start, stop)
+        revision = await self._resolve_revision(options.get("revision"), options.get("at"), timeout)
+        consistency = options.get("consistency", "linearizable")
+        query = encoding.read_query_params(consistency, options.get("max_staleness"), revision)
+        with adding_hints_to_errors(is_a_directory=_LIST_HINT):
+            reader = AsyncReader(self._transport, await pin_file_version(self._transport, path, query, timeout))
+        if start > reader.size:
+            raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {reader.size} bytes")
+        if stop is not None:
+            reader.size = min(reader.size, stop)
+        await reader.seek(start)
+        return reader
+
+    async def _start_writing(
+        self, path: StorePath, kind: Literal["w", "x", "a"], **options: Unpack[WriteOptions]
+    ) -> AsyncWriter:
+        """Conditions are checked now, to save the program's work, and again when the file is closed."""
+        selected = check_write_options(kind, options)
         normal = paths.normalize(path)
-        existing = await self._stat_or_none(normal)
+        existing = await self._stat_or_none(normal, timeout=options.get("timeout"))
+        if_match = options.get("if_match")
         if existing is None:
-            if not parents:
+            if not options.get("parents"):
                 with adding_hints_to_errors(no_directory=_PARENTS_HINT):
                     await self._check_parent_directory(normal)
-        elif kind == "x":
+        elif "if_absent" in selected:
             raise error_for_path(AlreadyExists(f"{normal} already exists", outcome="not_applied"), normal)
         elif existing.type == "directory":
             with adding_hints_to_errors(is_a_directory=_NAME_HINT):
                 raise error_for_path(IsADirectory(f"{normal} is a directory", outcome="not_applied"), normal)
+        if if_match is not None and (existing is None or existing.revision != int(if_match)):
+            found = "does not exist" if existing is None else f"has revision {existing.revision}"
+            raise PreconditionFailed(f"{normal} {found}, but revision {if_match} was expected", outcome="not_applied")
+        for_parts = {name: selected[name] for name in selected.keys() & {"ack", "checksum", "lease", "timeout"}}
+        content = BufferedUpload(self._transport, normal, **for_parts)
         if kind == "a":
-            append = partial(self.append, normal, parents=parents, lease=lease)
-            return AsyncWriter(append, 0 if existing is None else existing.size)
-        return AsyncWriter(partial(self.write, normal, if_absent=kind == "x", parents=parents, lease=lease))
+            size = 0 if existing is None else existing.size
+            return AsyncWriter(content, partial(self.append, normal, **selected), size)
+        return AsyncWriter(content, partial(self.write, normal, **selected))

@@ -1,7 +1,7 @@
 """The file objects of ``AsyncClient``, which ``blocking.open_files`` wraps for ``Client``.
 
-The readers are in ``readers``. A writer streams its data, which becomes visible
-atomically on close. After an exception, ``abort`` or a lost connection, nothing becomes visible.
+The readers are in ``readers``. A writer's data becomes visible atomically on close. After an exception or ``abort``,
+nothing becomes visible.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ import asyncio
 import codecs
 import sys
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
 
-from raftfs import limits
-from raftfs.client.http.body import Body, Bytes, BytesBody, StreamBody
+from raftfs.client.http.body import Body, Bytes
+from raftfs.client.http.buffered_upload import BufferedUpload
 from raftfs.models import Entry
 
 BinaryMode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
@@ -41,110 +41,65 @@ class OpenFile:
 class AsyncWriter(OpenFile):
     """A file opened for writing bytes. The data becomes visible in the store when the file is closed.
 
-    Up to 1 MiB is buffered in memory and sent by ``close``, which retries a failed request. Larger contents are
-    streamed as the program writes them; once more than 1 MiB has been sent, a failure cannot be retried.
+    The file survives the death of any one server, and a pause of up to a day. The first error is final: later calls of
+    ``write``, and ``close``, raise it again.
     """
 
-    def __init__(self, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0) -> None:
+    def __init__(
+        self, content: BufferedUpload, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0
+    ) -> None:
+        self._content = content
         self.upload = upload
-        self._buffer = bytearray()  # all written data, until the upload starts
-        self._queue: asyncio.Queue[bytes] = asyncio.Queue(4)  # data that the upload has not consumed yet
-        self._upload_task: asyncio.Task[Entry] | None = None  # starts once more than 1 MiB is written
-        self._position = position
-        self._has_failed = False  # a write has failed, and neither ``close`` nor ``abort`` was called since
+        self._start = position
+        self._lock = asyncio.Lock()  # concurrent writes must not interleave, nor may ``close`` commit half of one
         self.closed = False
         self.entry: Entry | None = None
         """The new entry of the file, once it is closed."""
 
     def __repr__(self) -> str:
-        return f"<AsyncWriter, {'closed ' if self.closed else ''}at byte {self._position}>"
+        return f"<AsyncWriter, {'closed ' if self.closed else ''}at byte {self.tell()}>"
 
     async def write(self, data: Bytes) -> int:
         """Write all of ``data`` and return its length. If the upload has already failed, raises its error."""
         if self.closed:
             raise ValueError("I/O operation on closed file")
         view = memoryview(data).cast("B")
-        self._position += len(view)
-        if self._upload_task is None and len(self._buffer) + len(view) <= limits.BUFFERED_BODY_BYTES_MAX:
-            self._buffer += view
-            return len(view)
         try:
-            await self._stream(view)
-        except BaseException:  # also a cancellation: a part of ``data`` is missing, so ``close`` must not commit
-            self._has_failed = True
-            self._cancel()
+            async with self._lock:
+                self._content.raise_if_failed()
+                await self._content.append(view)
+        except BaseException as error:  # also a cancellation: a part of ``data`` is missing
+            self._content.fail(error)
             raise
         return len(view)
 
-    async def _stream(self, view: memoryview) -> None:
-        if self._upload_task is None:
-            self._upload_task = asyncio.create_task(self.upload(StreamBody(self._iter_queued_pieces())))
-            if self._buffer:
-                await self._enqueue(self._upload_task, bytes(self._buffer))
-            self._buffer.clear()
-        for start in range(0, len(view), limits.CLIENT_BLOCK_BYTES):
-            await self._enqueue(self._upload_task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
-
-    async def _iter_queued_pieces(self) -> AsyncIterator[bytes]:
-        while piece := await self._queue.get():
-            yield piece
-
-    async def _enqueue(self, task: asyncio.Task[Entry], piece: bytes) -> None:
-        """Queue data for the upload ``task`` (``b""`` at EOF), waiting for space. Raise the upload's error, if any."""
-        if self._queue.full():
-            putting = asyncio.ensure_future(self._queue.put(piece))
-            try:
-                await asyncio.wait((putting, task), return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                putting.cancel()
-        else:
-            self._queue.put_nowait(piece)
-        if task.done() and piece:
-            await task
-            raise RuntimeError("the server responded before the upload was complete")
-
     def tell(self) -> int:
         """Return the position: the number of bytes written, plus the original file size in append mode."""
-        return self._position
+        return self._start + self._content.size
 
     async def close(self) -> None:
-        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``.
-        Raises ValueError if an earlier ``write`` has failed. Closing it again has no effect."""
-        if self._has_failed:
-            await self.abort()
-            raise ValueError("the file was discarded, because an earlier write failed or was cancelled")
+        """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``, and
+        ValueError if an earlier ``write`` was cancelled. Closing it again has no effect."""
         if self.closed:
             return
         self.closed = True
-        if self._upload_task is None:
-            self.entry = await self.upload(BytesBody(self._buffer))
-            return
-        try:
-            await self._enqueue(self._upload_task, b"")
-            self.entry = await self._upload_task
-        except BaseException:
-            self._upload_task.cancel()
-            raise
+        async with self._content, self._lock:
+            self.entry = await self.upload(await self._content.finish())
 
     async def abort(self) -> None:
         """Discard everything that was written. The file in the store is left unchanged. After a successful
         ``close``, nothing is left to discard, so this may be called in a ``finally`` clause."""
-        self._has_failed = False
-        self._cancel()
-        if self._upload_task is not None:
-            await asyncio.gather(self._upload_task, return_exceptions=True)
-
-    def _cancel(self) -> None:
         self.closed = True
-        self._buffer.clear()
-        if self._upload_task is not None:
-            self._upload_task.cancel()
+        await self._content.abort()
 
     _close_after_error = abort
 
     def __del__(self) -> None:
-        if not self.closed and self._buffer:
-            message = "a raftfs file was never closed, so the data written to it is discarded"
+        if self.closed or self._content.error is not None:
+            return
+        message = "a raftfs file was never closed, so the data written to it is discarded"
+        self._content.fail(ValueError(message))
+        if self._content.size:
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 
 
@@ -168,8 +123,12 @@ class AsyncTextWriter(OpenFile):
 
     async def close(self) -> None:
         """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``."""
-        if not self._writer.closed:
-            await self._writer.write(self._encoder.encode("", final=True))
+        if not self._writer.closed and (rest := self._encoder.encode("", final=True)):
+            try:
+                await self._writer.write(rest)
+            except BaseException:
+                self._writer.closed = True
+                raise
         await self._writer.close()
 
     async def abort(self) -> None:

@@ -23,6 +23,7 @@ from raftfs.client.api.versions import send_compositions
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
+from raftfs.client.http.buffered_upload import StagedBody
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
@@ -106,7 +107,7 @@ class Transaction:
     def write(
         self,
         path: str,
-        data: Bytes | IO[bytes],
+        data: Bytes | IO[bytes] | SeekableBody,
         *,
         if_absent: bool = False,
         if_match: FileRevision | None = None,
@@ -183,7 +184,7 @@ class Transaction:
     def append(
         self,
         path: str,
-        data: Bytes,
+        data: Bytes | SeekableBody,
         *,
         offset: int | None = None,
         if_match: FileRevision | None = None,
@@ -399,6 +400,10 @@ async def _inline_or_stage_contents(
     async def attach(number: int) -> None:
         nonlocal free_bytes
         body = source = tx.bodies[number]
+        if isinstance(body, StagedBody):
+            staged = {"data": None, "upload": body.upload.name, "size": body.size}
+            operations[number] = operations[number].model_copy(update=staged)
+            return
         if isinstance(body, Path):  # opened only now, because the number of open files is limited
             body = await spool_to_seekable(await asyncio.to_thread(open_local_body, body))
         try:

@@ -10,12 +10,13 @@ import threading
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVar, cast, get_args, overload
+from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, get_args, overload
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
+from raftfs.client.api.open_options import OpenOptions, ReadOptions, WriteOptions, select_options
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
@@ -24,6 +25,7 @@ from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 from raftfs.client.blocking.reader import RawReader, ReadableFile
 from raftfs.client.callbacks import CallbackRelay
+from raftfs.client.http.buffered_upload import can_patch_uploads
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
@@ -202,21 +204,18 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         return self.list(path)
 
     @overload
-    def open(self, path: StorePath, mode: Literal["rb"]) -> ReadableFile: ...
+    def open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> ReadableFile: ...
     @overload
     def open(
         self,
         path: StorePath,
         mode: Literal["wb", "xb", "ab"],
         *,
-        parents: bool = ...,
-        lease: HeldLease | None = ...,
         seekable: bool | None = ...,
+        **options: Unpack[WriteOptions],
     ) -> WritableFile: ...
     @overload
-    def open(
-        self, path: StorePath, mode: ReadWriteMode, *, parents: bool = ..., lease: HeldLease | None = ...
-    ) -> ReadWriteFile: ...
+    def open(self, path: StorePath, mode: ReadWriteMode, **options: Unpack[WriteOptions]) -> ReadWriteFile: ...
     @overload
     def open(
         self,
@@ -226,6 +225,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         encoding: str = ...,
         errors: str = ...,
         newline: str | None = ...,
+        **options: Unpack[ReadOptions],
     ) -> io.TextIOWrapper: ...
     @overload
     def open(
@@ -236,9 +236,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         encoding: str = ...,
         errors: str = ...,
         newline: str | None = ...,
-        parents: bool = ...,
-        lease: HeldLease | None = ...,
         seekable: bool | None = ...,
+        **options: Unpack[WriteOptions],
     ) -> WritableTextFile: ...
 
     @with_docstring_of(AsyncClient.open)
@@ -250,25 +249,37 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         encoding: str = "utf-8",
         errors: str = "strict",
         newline: str | None = None,
-        parents: bool = False,
-        lease: HeldLease | None = None,
         seekable: bool | None = None,
+        **options: Unpack[OpenOptions],
     ) -> io.BufferedReader | WritableFile | ReadWriteFile | io.TextIOWrapper:
         is_read_write = mode in get_args(ReadWriteMode)
         kind = parse_mode("wb" if is_read_write else mode)
+        selected = select_options(kind, options)
         if kind == "a" and seekable:
             raise ValueError("a file that is opened for appending cannot seek")
         thread = self._get_runtime().thread
         if kind == "r":
-            raw = RawReader(self, thread, self._run_on_loop(lambda c: c.open_reader(path)), str(path))
+            raw = RawReader(self, thread, self._run_on_loop(lambda c: c._start_reading(path, **selected)), str(path))
             file = ReadableFile(raw, limits.CLIENT_SEEK_BYTES)
             if "b" in mode:
                 return file
             return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)
-        writer = self._run_on_loop(lambda c: c.open_writer(path, kind, parents=parents, lease=lease))
         if is_read_write:
-            return ReadWriteFile(RawWriter(self, thread, writer, str(path), seekable=True, readable=True))
-        writable = WritableFile(RawWriter(self, thread, writer, str(path), seekable=False if kind == "a" else seekable))
+            seekable = True
+        elif not seekable and (kind == "a" or "checksum" in selected):
+            seekable = False
+        keeps_copy = bool(seekable)
+        writer = self._run_on_loop(lambda c: c._start_writing(path, kind, **selected))
+        if seekable is None:
+            keeps_copy = not self._run_on_loop(
+                lambda c: can_patch_uploads(c._transport, paths.normalize(path), options.get("timeout"))
+            )
+        stream = RawWriter(
+            self, thread, writer, str(path), seekable=seekable, keeps_copy=keeps_copy, readable=is_read_write
+        )
+        if is_read_write:
+            return ReadWriteFile(stream)
+        writable = WritableFile(stream)
         if "b" in mode:
             return writable
         return WritableTextFile(writable, encoding_for_append(encoding) if writer.tell() else encoding, errors, newline)

@@ -6,19 +6,19 @@ collected without ``close``, so that a bug in a program cannot leave a partial f
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import io
 import os
-import sys
 import warnings
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from raftfs import limits
 from raftfs.client.api.open_files import AsyncWriter
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.http.buffered_upload import BufferedUpload
+from raftfs.errors import RaftfsError
 from raftfs.models import Entry
 
 if TYPE_CHECKING:
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 class RawWriter(io.RawIOBase):
     """The raw stream under ``WritableFile``. ``close`` commits the data and ``abort`` discards it.
 
-    It streams its data, and keeps a local copy in case the program seeks. The first seek aborts the stream, and
-    ``close`` then uploads the copy. Invariant: the stream and the copy each have all data, or are not used any more.
-    ``seekable`` is the argument of ``Client.open``.
+    Data goes to the writer's upload, or to a local copy that ``close`` uploads. ``seekable`` is the argument of
+    ``Client.open``. With ``keeps_copy``, a streamed file has both until its first seek, because the server is too old
+    to patch an upload. Invariant: the upload and the copy each have all data, or are not used any more.
     """
 
     def __init__(
@@ -41,17 +41,23 @@ class RawWriter(io.RawIOBase):
         name: str,
         *,
         seekable: bool | None,
+        keeps_copy: bool,
         readable: bool = False,
     ) -> None:
         super().__init__()
         self._client = client  # its finalizer would stop the thread
         self._thread = thread
         self._writer = writer
+        self._upload = writer._content
         self._is_readable = readable
         self._is_seekable = seekable is not False
-        self._is_streaming = not seekable
-        self._copy = LocalCopy() if self._is_seekable else None
-        self._why_no_copy = "it was opened for appending, or with seekable=False"
+        self._copy = LocalCopy() if keeps_copy else None
+        self._target: BufferedUpload | LocalCopy = self._upload
+        if seekable and self._copy is not None:
+            self._target = self._copy
+        self._why_no_seek = "" if self._is_seekable else "it was opened for appending, with checksum or seekable=False"
+        self._start = writer.tell()
+        self._position = 0
         self.name = name
         self.entry: Entry | None = None
 
@@ -66,29 +72,36 @@ class RawWriter(io.RawIOBase):
 
     def write(self, data: ReadableBuffer) -> int:
         self._check_open()
-        block = bytes(data)
-        if self._is_streaming:
-            try:
-                self._thread.run(self._writer.write(block))
-                self._copy_streamed(block)
-            except BaseException:
-                self._drop_copy("an earlier write failed")  # the copy lacks this block
-                raise
-        else:
-            with self._changing_copy() as copy:
-                copy.write(block)
-        return len(block)
+        view = memoryview(data).cast("B")
+        try:
+            if view:
+                self._write_at(self._position, view)
+            self._position += len(view)
+        except BaseException as error:  # also Ctrl-C: a part of ``data`` is missing
+            self._fail(error)
+            raise
+        return len(view)
 
-    def _copy_streamed(self, block: bytes) -> None:
-        """Add data to the copy, or drop the copy. A program that never seeks must not fail because of it."""
-        if self._copy is None:
+    def _write_at(self, offset: int, data: memoryview) -> None:
+        if offset + len(data) > limits.FILE_BYTES_MAX:
+            raise OSError(errno.EFBIG, os.strerror(errno.EFBIG))
+        if isinstance(self._target, LocalCopy):
+            self._target.write_at(offset, data)
             return
-        if self._copy.size + len(block) > limits.CLIENT_REWIND_BYTES_MAX:
+        while (gap := offset - self._upload.size) > 0:
+            self._write_at(self._upload.size, memoryview(bytes(min(gap, limits.CLIENT_BLOCK_BYTES))))
+        self._upload.write_blocking(offset, data, lambda: self._thread.run(self._upload.wait_for_space()))
+        if self._copy is not None:
+            self._copy_streamed(self._copy, data)
+
+    def _copy_streamed(self, copy: LocalCopy, data: memoryview) -> None:
+        """Add data to the copy, or drop the copy. A program that never seeks must not fail because of it."""
+        if copy.size + len(data) > limits.CLIENT_REWIND_BYTES_MAX:
             mib = limits.CLIENT_REWIND_BYTES_MAX >> 20
-            self._drop_copy(f"more than {mib} MiB were streamed before the first seek; open it with seekable=True")
+            self._drop_copy(f"more than {mib} MiB were streamed to an older server; open it with seekable=True")
             return
         try:
-            self._copy.write(block)
+            copy.write_at(copy.size, data)
         except OSError as error:
             self._drop_copy(f"its temporary copy could not be written ({error}); set TMPDIR to another directory")
 
@@ -96,83 +109,92 @@ class RawWriter(io.RawIOBase):
         if self._copy is not None:
             self._copy.close()
             self._copy = None
-            self._why_no_copy = reason
+            self._why_no_seek = reason
 
-    def _switch_to_copy(self) -> LocalCopy:
-        """Stop streaming, and return the copy, which is the only one with the data from now on."""
-        self._check_open()
-        if self._copy is None:
-            raise io.UnsupportedOperation(f"cannot seek in {self.name}: {self._why_no_copy}")
-        if self._is_streaming:
-            self._is_streaming = False
-            self._thread.run(self._writer.abort())
-        return self._copy
-
-    @contextmanager
-    def _changing_copy(self) -> Iterator[LocalCopy]:
-        copy = self._switch_to_copy()
-        try:
-            yield copy
-        except OSError as error:
-            self.abort()  # the copy is incomplete, so ``close`` must not commit it
+    def _fail(self, error: BaseException) -> None:
+        if isinstance(error, OSError) and not isinstance(error, RaftfsError) and error.errno != errno.EFBIG:
             error.add_note(
-                f"The temporary copy of {self.name} could not be written, so the file was discarded. Set TMPDIR to a "
+                f"The temporary data of {self.name} could not be written, so the file was discarded. Set TMPDIR to a "
                 "directory with more free space, or open the file with seekable=False."
             )
-            raise
+        self._upload.fail(error)
+
+    def _prepare_seek(self) -> None:
+        self._check_open()
+        if self._why_no_seek:
+            raise io.UnsupportedOperation(f"cannot seek in {self.name}: {self._why_no_seek}")
+        if self._copy is not None and self._target is self._upload:
+            self._target = self._copy
+            self._upload.truncate(0)
 
     def readinto(self, buffer: WriteableBuffer) -> int:
-        if not self._is_readable:
+        if not (self._is_readable and isinstance(self._target, LocalCopy)):
             raise io.UnsupportedOperation("read")
+        self._check_open()
         view = memoryview(buffer).cast("B")
-        part = self._switch_to_copy().read(len(view))
+        part = self._target.read_at(self._position, len(view))
         view[: len(part)] = part
+        self._position += len(part)
         return len(part)
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         if offset == 0 and whence == os.SEEK_CUR:
             return self.tell()
-        # zipfile tests with a seek whether it may rewrite its headers. It can also stream, and so needs no local space.
-        if self._is_streaming and sys._getframe(1).f_globals.get("__name__") == "zipfile":
-            raise io.UnsupportedOperation(f"cannot seek in {self.name}: open it with seekable=True")
-        return self._switch_to_copy().seek(offset, whence)
+        self._prepare_seek()
+        base = {os.SEEK_SET: 0, os.SEEK_CUR: self._position, os.SEEK_END: self._target.size}.get(whence)
+        if base is None:
+            raise ValueError(f"whence must be 0, 1 or 2, not {whence}")
+        if base + offset < 0:
+            raise OSError(errno.EINVAL, f"cannot seek to the negative position {base + offset}")
+        self._position = base + offset
+        return self._position
 
     def truncate(self, size: int | None = None) -> int:
         if size is None:
             size = self.tell()
         if size < 0:
             raise OSError(errno.EINVAL, f"cannot truncate to the negative size {size}")
-        with self._changing_copy() as copy:
-            copy.truncate(size)
+        self._prepare_seek()
+        try:
+            if size > self._target.size:
+                self._write_at(size - 1, memoryview(b"\0"))
+            else:
+                self._target.truncate(size)
+        except BaseException as error:
+            self._fail(error)
+            raise
         return size
 
     def tell(self) -> int:
-        return self._writer.tell() if self._copy is None else self._copy.position
+        return self._start + self._position
 
     def _check_open(self) -> None:
         if self.closed:
             raise ValueError("I/O operation on closed file")
+        self._upload.raise_if_failed()
 
     def close(self) -> None:
         if self.closed:
             return
         try:
-            if self._is_streaming:
-                self._thread.run(self._writer.close())
-                self.entry = self._writer.entry
-            else:
-                self.entry = self._thread.run(self._writer.upload(self._switch_to_copy().to_body()))
+            self.entry = self._thread.run(self._commit())
         finally:
-            self._writer.closed = True  # also if the client is closed, and could not run the call
-            self._drop_copy()
-            super().close()
+            self.abort(wait=False)  # in case the call was interrupted before it began
+
+    async def _commit(self) -> Entry | None:
+        if not isinstance(self._target, LocalCopy):
+            await self._writer.close()
+            return self._writer.entry
+        self._upload.raise_if_failed()
+        await self._writer.abort()
+        return await self._writer.upload(await asyncio.to_thread(self._target.to_body))
 
     def abort(self, *, wait: bool = True) -> None:
         """Discard everything that was written. ``wait``: block until the upload has stopped."""
         if self.closed:
             return
         super().close()
-        self._writer.closed = True  # also if the client is closed, and cannot run the abort
+        self._writer.closed = True
         self._drop_copy()
         if wait:
             self._thread.run(self._writer.abort())
@@ -231,7 +253,7 @@ class WritableFile(_AtomicWriteMixin, io.BufferedWriter):
     closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
     def __init__(self, raw: RawWriter) -> None:
-        super().__init__(raw, limits.CLIENT_BLOCK_BYTES)
+        super().__init__(raw, limits.WRITTEN_FILE_BUFFER_BYTES)
         self._below = raw
 
 

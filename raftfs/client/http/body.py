@@ -2,7 +2,7 @@
 
 Each attempt calls ``chunks()``, which starts at the first byte. Bytes, paths and seekable files can be reread from any
 offset. A stream (a generator or pipe) can be replayed only while at most ``BUFFERED_BODY_BYTES_MAX`` of it have been
-read; after that, a failed upload is not retried.
+read, so ``write`` sends it through a ``BufferedUpload``.
 """
 
 from __future__ import annotations

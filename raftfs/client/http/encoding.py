@@ -167,9 +167,13 @@ def _percent_encode(match: re.Match[str]) -> str:
     return "".join(f"%{byte:02x}" for byte in match[0].encode())
 
 
-async def compute_digest_header(chunks: AsyncIterator[bytes]) -> dict[str, str]:
-    """Read a body and return its ``Repr-Digest`` header (RFC 9530)."""
+async def compute_sha256(chunks: AsyncIterator[bytes]) -> bytes:
     sha = hashlib.sha256()
     async for chunk in chunks:
         sha.update(chunk)
-    return {"Repr-Digest": f"sha-256=:{base64.b64encode(sha.digest()).decode()}:"}
+    return sha.digest()
+
+
+def digest_header(sha256: bytes) -> dict[str, str]:
+    """Return the ``Repr-Digest`` header (RFC 9530) of a body."""
+    return {"Repr-Digest": f"sha-256=:{base64.b64encode(sha256).decode()}:"}

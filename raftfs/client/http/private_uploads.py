@@ -51,10 +51,12 @@ class Renewer:
 
 class PrivateUploads:
     """A group of uploads that only this process can commit. Each is renewed from ``add`` until it is released or
-    discarded. An ``async with`` block releases them at its end, or discards them if it fails or is cancelled."""
+    discarded. An ``async with`` block releases them at its end, or discards them if it fails or is cancelled.
+    ``persistent``: retry a deletion for as long as the leader would keep the upload."""
 
-    def __init__(self, transport: Transport, owner: Owner | None = None) -> None:
+    def __init__(self, transport: Transport, owner: Owner | None = None, *, persistent: bool = False) -> None:
         self._transport = transport
+        self._is_persistent = persistent
         self._renewer = Renewer(transport, owner)
         self._names: list[str] = []
 
@@ -63,7 +65,7 @@ class PrivateUploads:
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         if error is None:
-            self._keep_only(())
+            self.release_all()
             return
         deletion = self.discard()
         if deletion is not None and isinstance(error, Exception):  # a cancellation must not be delayed
@@ -84,11 +86,16 @@ class PrivateUploads:
     def release(self, committed: Container[str | None]) -> None:
         self._keep_only([name for name in self._names if name not in committed])
 
+    def release_all(self) -> None:
+        self._keep_only(())
+
     def discard(self, needed: Container[str] = ()) -> asyncio.Task[None] | None:
         """Delete all but the ``needed`` uploads in the background. Return the task that does so, if there are any."""
         unneeded = [name for name in self._names if name not in needed]
         self._keep_only([name for name in self._names if name in needed])
-        return discard_uploads(self._transport, unneeded) if unneeded else None
+        if not unneeded:
+            return None
+        return discard_uploads(self._transport, unneeded, self.owner.idle_s if self._is_persistent else None)
 
     def _keep_only(self, names: Sequence[str]) -> None:
         self._names = list(names)
@@ -107,13 +114,13 @@ async def send_staging_request(transport: Transport, request: Request) -> None:
         raise Unavailable(detail, outcome="not_applied") from error
 
 
-def discard_uploads(transport: Transport, names: Sequence[str]) -> asyncio.Task[None]:
+def discard_uploads(transport: Transport, names: Sequence[str], timeout_s: float | None = None) -> asyncio.Task[None]:
     """Delete uploads in a task that outlives its caller. A failure is only logged."""
 
     async def delete(remaining: Iterator[str]) -> None:
         try:
             for name in remaining:
-                await delete_upload(transport, name)
+                await delete_upload(transport, name, timeout_s)
         except (RaftfsError, RuntimeError) as error:  # RuntimeError: the client is closed
             _log.info("could not delete an unfinished upload, which is left to the cluster: %s", error)
 
@@ -125,10 +132,12 @@ def discard_uploads(transport: Transport, names: Sequence[str]) -> asyncio.Task[
     return transport.start_cleanup(delete_all())
 
 
-async def delete_upload(transport: Transport, name: str) -> None:
+async def delete_upload(transport: Transport, name: str, timeout_s: float | None = None) -> None:
     """Delete an upload. It is no error if there is none."""
     with suppress(NotFound):
-        await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)
+        await transport.send(
+            Request("DELETE", f"/v1/uploads/{name}", mutation=True, timeout_s=timeout_s), read_response
+        )
 
 
 async def _renew_while_needed(transport: Transport, owner: Owner, renewer: weakref.ref[Renewer]) -> None:

@@ -43,6 +43,7 @@ from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.retry import AttemptFailure, CallDeadline, RetryState
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper, uses_session
+from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options, check_duration
 from raftfs.errors import (
     BadAnswer,
@@ -111,6 +112,7 @@ class Transport:
         self._cached_tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
         self._router = DirectRouter(options, self._query_leader, leader_reads=self._leader_reads)
         self._load = ClusterLoad()
+        self.can_patch_uploads: bool | None = None  # None until a file that may seek is opened
         self._checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:
@@ -497,6 +499,7 @@ class Transport:
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._held_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self.held_request_permits = asyncio.Semaphore(limits.CLIENT_CONNECTIONS_MAX)
+        self.write_buffers = WriteBufferPool()
         self._liveness = LivenessProber(self._probe_liveness)
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._cleanups: set[asyncio.Task[None]] = set()
@@ -539,6 +542,8 @@ class Transport:
 
     async def aclose(self) -> None:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
+        if self._owns_sessions():
+            self.write_buffers.discard_all()
         if self._background_tasks and self._owns_sessions():
             await self._end_background_tasks()
         self._closed = True

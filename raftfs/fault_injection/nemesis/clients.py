@@ -18,6 +18,7 @@ from typing import Final, Literal
 import aiohttp
 
 from raftfs.fault_injection.checkers import history as h
+from raftfs.fault_injection.nemesis.open_files import STORED, OpenFileWriter
 from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingClient, TargetServers
 from raftfs.fault_injection.nemesis.s3_reads import S3Gateways, S3Reader
 
@@ -66,6 +67,10 @@ class Workload:
     def start_s3_readers(self, gateways: S3Gateways) -> None:
         """After ``start``, add one client for each gateway. They only read, so a gateway that hangs delays no write."""
         self._tasks += [asyncio.create_task(self._run_s3_reader(gateways, name)) for name in gateways.urls]
+
+    def start_open_file_writer(self) -> None:
+        """After ``start``, add a client that uses the library. The servers must need neither TLS nor a token."""
+        self._tasks.append(asyncio.create_task(self._run_open_file_writer()))
 
     async def stop(self) -> None:
         """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed."""
@@ -116,6 +121,29 @@ class Workload:
                     await reader.read(rng.choice(workdir.files), name)
         finally:
             await reader.close()
+
+    async def _run_open_file_writer(self) -> None:
+        rng = random.Random(f"client/{self._seed}/open")
+        workdir = WorkDir("/cell-open-register", "register")
+        (path,) = workdir.files
+        await self._create_directory(workdir.path, rng)
+        self.workdirs.append(workdir)
+        reader = RecordingClient("open", self._servers, self.results, rng)
+        writer = OpenFileWriter([self._servers.urls[node] for node in self._servers.initial_nodes], self.results, rng)
+        task: asyncio.Task[None] | None = None
+        try:
+            while self.results.responses[STORED] < _LARGE_WRITES_MAX:
+                seen, etag = await reader.execute(h.Read(path))
+                if seen is not None:
+                    task = asyncio.create_task(writer.write(path, seen, etag))
+                    await asyncio.shield(task)
+                await asyncio.sleep(rng.expovariate(1 / _THINK_TIME_S["large"]))
+        except asyncio.CancelledError:
+            if task is not None:
+                await task
+        finally:
+            await reader.close()
+            await writer.close()
 
     async def _run_client(self, number: int) -> None:
         rng = random.Random(f"client/{self._seed}/{number}")

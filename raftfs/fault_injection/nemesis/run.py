@@ -15,6 +15,7 @@ from raftfs.fault_injection.nemesis.faults import Nemesis
 from raftfs.fault_injection.nemesis.leaks import wait_until_no_leaks
 from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
+from raftfs.fault_injection.nemesis.open_files import STORED, small_parts
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from raftfs.fault_injection.nemesis.replica_count import find_missing_replicas
 from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, Fault, FaultKind, generate_schedule
@@ -108,7 +109,8 @@ def _node_options(seed: int) -> dict[str, Any]:
 
 
 async def _run_trial(options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> Report:
-    return await _NemesisTrial(options, network, servers).run()
+    with small_parts():
+        return await _NemesisTrial(options, network, servers).run()
 
 
 class _NemesisTrial(FaultTrial):
@@ -120,6 +122,7 @@ class _NemesisTrial(FaultTrial):
         self._nemesis = Nemesis(servers, network, self.observer)
 
     async def inject_faults(self) -> None:
+        self.workload.start_open_file_writer()
         try:
             async with asyncio.timeout(self._options.duration_s + _FAULT_TAIL_S_MAX), asyncio.TaskGroup() as group:
                 start = asyncio.get_running_loop().time()
@@ -145,6 +148,8 @@ class _NemesisTrial(FaultTrial):
         found = []
         if results.outcomes["ok"] < _SUCCESSES_PER_S_MIN * self._options.duration_s:
             found.append(f"only {results.outcomes['ok']} operations succeeded, which is too few for a verdict")
+        if not results.responses[STORED]:
+            found.append("no open file was stored")
         if missing := {fault.kind for fault in self._faults} - set(self.report.faults):
             found.append(f"these faults were scheduled but not injected: {', '.join(sorted(missing))}")
         return found

@@ -27,7 +27,7 @@ from raftfs import Client, errors, limits
 from raftfs.disk.space import is_out_of_space
 
 SIZES_FOLLOW_THE_DATA = 0x08  # a flag of ZIP members
-DATA = random.Random(1).randbytes(3_000_000)  # enough to start streaming
+DATA = random.Random(1).randbytes(3_000_000)
 
 
 def write_zip(file: Any) -> None:
@@ -92,7 +92,7 @@ def test_library_writes_the_same_bytes_as_locally_and_reads_them(blocking: Clien
     write, read = FORMATS[name]
     local = io.BytesIO()
     write(local)
-    with blocking.open(folder, "wb", seekable=True if name == "zipfile" else None) as file:
+    with blocking.open(folder, "wb") as file:
         write(file)
         assert not blocking.exists(folder)
     assert file.entry == blocking.stat(folder)
@@ -150,19 +150,23 @@ def test_file_that_has_seeked_is_still_atomic(blocking: Client, folder: str) -> 
     assert blocking.read(folder) == b"first"
 
 
-def test_only_seeking_needs_a_temporary_directory(
+def test_only_a_local_copy_and_large_patches_need_a_temporary_directory(
     blocking: Client, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     with blocking.open(folder, "wb") as file:
-        file.write(DATA)
-        with pytest.raises(io.UnsupportedOperation, match="TMPDIR"):
-            file.seek(0)
-    failing = blocking.open(folder, "wb", seekable=True)
-    with pytest.raises(FileNotFoundError, match="TMPDIR"):
-        failing.write(DATA[::-1])
-    failing.close()
-    assert blocking.read(folder) == DATA
+        file.write(DATA * 6)
+        file.seek(0)
+        file.write(b"header")
+    patched = blocking.open(folder, "wb")
+    patched.write(DATA * 6)
+    patched.seek(0)
+    for failing in (patched, blocking.open(folder, "wb", seekable=True)):
+        with pytest.raises(FileNotFoundError, match="TMPDIR"):
+            failing.write(DATA[::-1])
+        with pytest.raises(FileNotFoundError, match="TMPDIR"):
+            failing.close()
+    assert blocking.read(folder) == b"header" + (DATA * 6)[6:]
     for streamed in (blocking.open(f"{folder}-1", "wb", seekable=False), blocking.open(f"{folder}-2", "ab")):
         with streamed:
             write_zip(streamed)
@@ -171,12 +175,12 @@ def test_only_seeking_needs_a_temporary_directory(
 
 
 @pytest.mark.deep  # it uploads 256 MiB
-def test_first_seek_must_come_within_the_limit(blocking: Client, folder: str) -> None:
-    file = blocking.open(folder, "wb")
-    file.write(bytes(limits.CLIENT_REWIND_BYTES_MAX + 1))
-    with pytest.raises(io.UnsupportedOperation, match="seekable=True"):
-        file.seek(0)
-    file.abort()
+def test_first_seek_may_come_after_any_amount_of_data(blocking: Client, folder: str) -> None:
+    with blocking.open(folder, "wb") as file:
+        file.write(bytes(limits.CLIENT_REWIND_BYTES_MAX + 1))
+        file.seek(1)
+        file.write(b"x")
+    assert blocking.read(folder, stop=3) == b"\0x\0"
 
 
 def test_results_keep_their_client_alive(blocking: Client, server_url: str, folder: str) -> None:
@@ -238,8 +242,8 @@ def test_every_os_error_has_an_errno() -> None:
     assert not is_out_of_space(errors.QuotaExceeded())
 
 
-def test_zipfile_streams_as_it_does_to_a_pipe(blocking: Client, folder: str) -> None:
-    with blocking.open(folder, "wb") as file:
+def test_zipfile_streams_as_it_does_to_a_pipe_if_the_file_cannot_seek(blocking: Client, folder: str) -> None:
+    with blocking.open(folder, "wb", seekable=False) as file:
         write_zip(file)
     with blocking.open(folder, "rb") as back, zipfile.ZipFile(back) as archive:
         assert archive.read("member") == DATA

@@ -124,13 +124,12 @@ async def test_large_range_is_read_from_a_member_immediately(site: ScriptedClust
     assert (len(site.frontend.seen), len(site.leader.seen + site.follower.seen)) == (1, 1)
 
 
-async def test_streamed_writes_stay_with_the_endpoint(site: ScriptedCluster, fs: AsyncClient) -> None:
+async def test_streamed_writes_go_to_the_leader_too(site: ScriptedCluster, fs: AsyncClient) -> None:
     await site.write_until_routed(fs)
     site.play(entry(201))
     await fs.write("/f", iter([BIG, b"comes once"]))
-    assert len(site.frontend.seen) == 1
-    assert not site.leader.seen
-    assert not site.follower.seen
+    assert [seen.body for seen in site.leader.seen] == [BIG + b"comes once"]
+    assert not site.frontend.seen
 
 
 @pytest.mark.parametrize("said", [{"cluster_id": "another"}, {"identity": "2" * 32}, {"node": "n9"}, {"leader": None}])

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from raftfs import AsyncClient, errors
+from raftfs import AsyncClient, errors, limits
 from raftfs.client.progress import Progress
 from tests.support.ports import free_address
 from tests.support.scripted_server import (
@@ -151,7 +151,7 @@ async def test_put_resumes_the_unfinished_upload_of_an_earlier_process(
     assert await put("/f", entry(201)) not in broken, "the file has changed"
 
 
-async def test_short_stream_is_retried_but_long_stream_is_not(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_a_stream_is_retried(scripted: ScriptedServer, quick: AsyncClient) -> None:
     async def short() -> AsyncIterator[bytes]:
         yield b"one "
         yield b"two"
@@ -165,43 +165,10 @@ async def test_short_stream_is_retried_but_long_stream_is_not(scripted: Scripted
             yield BIG[: 256 * 1024]
 
     scripted.play(drop, entry(201))
-    with pytest.raises(errors.UnknownOutcome):
-        await quick.write("/f", long())
-    assert len(scripted.seen) == 1
-
-
-async def test_stream_interrupted_mid_body_is_not_applied(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    async def drop_midway(request: web.BaseRequest) -> web.StreamResponse:
-        await request.content.readexactly(1_500_000)
-        return await drop_early(request)
-
-    async def endless() -> AsyncIterator[bytes]:
-        while True:
-            yield BIG[: 64 * 1024]
-
-    scripted.play(drop_midway, entry(201))
-    with pytest.raises(errors.Unavailable) as caught:
-        await quick.write("/f", endless())
-    assert caught.value.outcome == "not_applied"
-    assert len(scripted.seen) == 1
-
-
-async def test_stream_interrupted_while_its_producer_waits_is_never_completed(
-    scripted: ScriptedServer, quick: AsyncClient
-) -> None:
-    async def drop_after_first_bytes(request: web.BaseRequest) -> web.StreamResponse:
-        await request.content.readexactly(5)
-        return await drop_early(request)
-
-    async def stuck() -> AsyncIterator[bytes]:
-        yield b"start"
-        await asyncio.Event().wait()
-
-    scripted.play(drop_after_first_bytes, entry(201))
-    with pytest.raises(errors.Unavailable) as caught:
-        await quick.write("/f", stuck())
-    assert caught.value.outcome == "not_applied"
-    assert not any(seen.is_complete for seen in scripted.seen)
+    await quick.write("/f", long())
+    first, second = (seen for seen in scripted.seen if seen.method == "PUT")
+    assert first.body == second.body == BIG[: 256 * 1024] * 8
+    assert first.headers["Idempotency-Key"] == second.headers["Idempotency-Key"]
 
 
 async def test_timeout_aborts_a_call_whose_producer_hangs(scripted: ScriptedServer, quick: AsyncClient) -> None:
@@ -386,19 +353,22 @@ async def test_a_pipe_is_streamed(scripted: ScriptedServer, quick: AsyncClient) 
 
 
 async def test_cancelling_an_upload_aborts_the_request(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    arrived, ended = asyncio.Event(), asyncio.Event()
+    arrived, cancelled, ended = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     async def watch(request: web.BaseRequest) -> web.StreamResponse:
+        if request.method == "DELETE":
+            return web.Response(status=204)
         await request.content.readexactly(5)
         arrived.set()
         try:
+            await cancelled.wait()
             await read_body(request)
         finally:
             ended.set()
         return web.Response()
 
     async def stuck() -> AsyncIterator[bytes]:
-        yield b"start"
+        yield bytes(limits.WRITTEN_PART_BYTES + 1)
         await asyncio.Event().wait()
 
     scripted.play(watch)
@@ -407,6 +377,7 @@ async def test_cancelling_an_upload_aborts_the_request(scripted: ScriptedServer,
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
+    cancelled.set()
     await ended.wait()
     assert not scripted.seen[0].is_complete
 

@@ -47,6 +47,7 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import UploadProgress, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.service.files.upload_patching import UploadRange
 from raftfs.server.state.commands import UploadPlan
 
 _DIGEST_BYTES: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
@@ -98,6 +99,13 @@ _STAGING_PARAMETERS: Final = (
     Parameter("source_version", "The revision that `source` must have.", int_schema()),
     Parameter("source_offset", "The first byte of `source` to copy.", _SIZE_SCHEMA),
     Parameter("source_length", "The number of bytes to copy. By default, the rest of `source`.", _SIZE_SCHEMA),
+    Parameter(
+        "source_upload",
+        "Append `source_length` bytes of this other upload, from `offset` on. The body holds up to 1 MiB of patches "
+        "for the last 4 MiB of these bytes, in ascending order: each is an offset in the upload (8 bytes, big-endian), "
+        "a length (4 bytes) and the new bytes.",
+        UPLOAD_NAME_SCHEMA,
+    ),
 )
 _COMMIT_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
@@ -192,7 +200,7 @@ class UploadRoutes(RouteGroup):
                 headers=(_OFFSET, *_STATE_HEADERS),
             )
         },
-        raises=(errors.Conflict, errors.NotFound, errors.IsADirectory, errors.Pruned),
+        raises=(errors.Conflict, errors.NotFound, errors.IsADirectory, errors.Pruned, errors.UploadNotFound),
     )
     def stage_data(self, request: Request) -> PreparedWrite:
         name, offset = parse_upload_options(request.query)
@@ -202,12 +210,17 @@ class UploadRoutes(RouteGroup):
                 "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
             )
         sizes = None if text is None else _parse_batch_sizes(name, offset, text)
-        source = _parse_source(request)
+        patched = _parse_patched_range(request, name, offset)
+        source = _parse_source(request) if patched is None else None
         reject_encoded_body(request.headers)
         reject_content_range(request.headers)
 
         async def run() -> Response:
             uploads, write = self.service.uploads, parse_write_options(request)
+            if patched is not None:
+                patches = await request.body.read_all(limits.BUFFERED_BODY_BYTES_MAX)
+                progress = await self.service.upload_patcher.append(name, normalize(path), patched, patches, write)
+                return Response(status=204, headers=_upload_progress_headers(progress))
             if source is not None:
                 progress = await self.service.composer.stage_copy(name, normalize(path), source, write)
                 return Response(status=204, headers=_upload_progress_headers(progress))
@@ -300,6 +313,22 @@ class UploadRoutes(RouteGroup):
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.uploads.abort_by_name(request.path, write)
         return Response(status=204)
+
+
+def _parse_patched_range(request: Request, name: str, offset: int) -> UploadRange | None:
+    """Parse the parameters that select a range of another upload. Raises InvalidRequest."""
+    query = request.query
+    source = query.get("source_upload")
+    if source is None:
+        return None
+    if source == name or header_names.UPLOAD_NAME.fullmatch(source) is None:
+        raise InvalidRequest(f"query parameter source_upload={source!r} must be the name of another upload")
+    others = ("sizes", "source", "source_revision", "source_version", "source_offset")
+    if "offset" not in query or "source_length" not in query or any(other in query for other in others):
+        raise InvalidRequest(
+            "query parameter 'source_upload' requires 'offset' and 'source_length', and no other source"
+        )
+    return UploadRange(source, offset, offset + query.get("source_length"))
 
 
 def _parse_source(request: Request) -> Slice | None:

@@ -70,15 +70,15 @@ _UPLOAD_PARAMETERS: Final = (
     ),
     Parameter(
         "offset",
-        "With `upload`, the byte offset in the file at which the body starts.",
+        "With `upload`, the byte offset in the upload at which the body starts.",
         int_schema(0, limits.FILE_BYTES_MAX),
     ),
-    Parameter(
-        "size",
-        "With `upload`, the total size of the file, or empty if it is not known yet. A body that ends before this "
-        "size is stored as a partial upload.",
-        {"type": "string", "pattern": "^[0-9]*$"},
-    ),
+)
+_UPLOAD_SIZE: Final = Parameter(
+    "size",
+    "With `upload`, the total size of the file, or empty if it is not known yet. A body that ends before this "
+    "size is stored as a partial upload.",
+    {"type": "string", "pattern": "^[0-9]*$"},
 )
 _ACL: Final = Parameter(
     "acl",
@@ -99,7 +99,7 @@ class WriteRoutes(RouteGroup):
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, *OBJECT_LOCK_QUERY),
+        query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
         headers=(*_CONDITION_HEADERS, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
@@ -178,7 +178,7 @@ class WriteRoutes(RouteGroup):
         "Update a file's metadata with a JSON merge patch, or append to the file.",
         text="With `Raftfs-Append: true`, the body is appended to the file atomically. The file is created if it does "
         "not exist.",
-        query=(*WRITE_QUERY, PARENTS),
+        query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS),
         headers=(
             *_CONDITION_HEADERS,
             DIGEST,
@@ -195,7 +195,7 @@ class WriteRoutes(RouteGroup):
         ),
         body=(models.MetadataPatch, "*/*"),
         responses={200: ENTRY_UPDATED, 201: ENTRY_CREATED},
-        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch),
+        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
     )
     def patch_file(self, request: Request) -> PreparedWrite:
         if is_append_request(request.headers):
@@ -204,6 +204,8 @@ class WriteRoutes(RouteGroup):
             raise InvalidRequest(
                 f"{header_names.OFFSET} and the query parameter 'parents' require {header_names.APPEND}: true"
             )
+        if "upload" in request.query or "offset" in request.query:
+            raise InvalidRequest(f"the query parameters 'upload' and 'offset' require {header_names.APPEND}: true")
         must_exist, if_match = _parse_if_match_only(request)
         check_json_headers(request)
 
@@ -218,6 +220,7 @@ class WriteRoutes(RouteGroup):
 
     def _prepare_append(self, request: Request) -> PreparedWrite:
         parents = request.query.get("parents")
+        upload, start = parse_upload_options(request.query)
         must_exist, if_match = _parse_if_match_only(request)
         offset = request.parse_integer_header(header_names.OFFSET, limits.FILE_BYTES_MAX)
         content_type, sha256 = (
@@ -233,9 +236,12 @@ class WriteRoutes(RouteGroup):
                 normalize(request.path), 0, offset=offset, if_match=if_match, create=not must_exist, parents=parents,
                 content_type=content_type,
             )  # fmt: skip
-            body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
+            body = UploadBody(
+                request.body.bytes_or_stream(), request.body.size, start=start, size_max=limits.APPEND_BYTES_MAX
+            )
             with not_found_as_412(must_exist):
-                result = await self.service.uploads.put(command, body, parse_write_options(request), sha256=sha256)
+                write = parse_write_options(request)
+                result = await self.service.uploads.put(command, body, write, sha256=sha256, name=upload)
             return entry_response(_without_unreadable_metadata(result))
 
         return run

@@ -53,21 +53,22 @@ class RangeCopier:
         return file.read(start, stop)
 
     async def copy_to_upload(
-        self, upload: int, ranges: Sequence[SourceRange], write: WriteOptions, written_max: int
+        self, upload: int, ranges: Sequence[SourceRange], write: WriteOptions, written_max: int, offset: int = 0
     ) -> None:
-        """Copy ranges into an empty upload, using the memory of three chunks. Raises TooLarge if more than
-        ``written_max`` bytes must be rewritten, and Conflict if a range has lost its chunks in the meantime."""
-        await _UploadBuilder(self, upload, write, written_max).run(ranges)
+        """Append ranges to an upload of ``offset`` bytes, using the memory of three chunks. Raises TooLarge if more
+        than ``written_max`` bytes must be rewritten, and Conflict if a range has lost its chunks in the meantime."""
+        await _UploadBuilder(self, upload, write, written_max, offset).run(ranges)
 
 
 class _UploadBuilder:
-    """Appends ranges to an empty upload. The data not yet added to the upload are the existing chunks in
+    """Appends ranges to an upload. The data not yet added to the upload are the existing chunks in
     ``_references``, followed by the bytes in ``_buffer``, which will become new chunks."""
 
-    def __init__(self, copier: RangeCopier, upload: int, write: WriteOptions, written_max: int) -> None:
+    def __init__(self, copier: RangeCopier, upload: int, write: WriteOptions, written_max: int, offset: int) -> None:
         self._reader, self._proposer, self._sender = copier.reader, copier.proposer, copier.sender
         self._upload, self._write, self._read, self._written_max = upload, write, copier.read, written_max
-        self._offset = self._written = 0  # length of the upload; bytes written as new chunks
+        self._offset = offset  # the length of the upload
+        self._written = 0  # bytes written as new chunks
         self._references: list[ContentRange] = []
         self._buffer = bytearray()
 

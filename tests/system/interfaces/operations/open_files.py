@@ -2,17 +2,56 @@
 
 from __future__ import annotations
 
+import io
 import time
+from typing import IO
 
 from tests.system.interfaces.adapters import MOUNTS, Interfaces
 from tests.system.interfaces.model import Model
-from tests.system.interfaces.operations.base import DataOperation, Operation, operation
+from tests.system.interfaces.operations.base import DataOperation, Operation, offset_in, operation
 from tests.system.interfaces.outcomes import Difference, expect_content
 
 _LINE = b"the job is still running\n"
 _LINES = 150
 _LINE_PERIOD_S = 0.2
 """The lines take 30 s. That is three times the documented limit for unsaved data, to allow for a busy machine."""
+_SENT_BYTES = 24 * 1024**2  # more than a part, so that the seek goes into data that the cluster already has
+_REPEATED_BYTES_MIN = 1024**2
+
+
+@operation
+class WriteOpenFile(DataOperation):
+    """Write or append through a file object of the library. A write then overwrites and truncates some of its data."""
+
+    interfaces = ("library",)
+    weight = 2
+    path: str
+    position: int
+    flag: bool
+
+    def predict(self, model: Model) -> None:
+        file = io.BytesIO()
+        if self.flag:
+            file.write(model.content(self.path) or b"")
+        self._fill(file)
+        model.write(self.path, file.getvalue())
+
+    def is_possible(self, model: Model) -> bool:
+        return self.size > 0
+
+    def run(self, interfaces: Interfaces, model: Model) -> None:
+        library = interfaces.library
+        with library.fs.open(library.absolute(self.path), "ab" if self.flag else "wb") as file:
+            self._fill(file)
+
+    def _fill(self, file: IO[bytes]) -> None:
+        data = self.data
+        file.write(data)
+        if not self.flag:
+            file.write(data * (_SENT_BYTES // len(data)) if len(data) >= _REPEATED_BYTES_MIN else b"")
+            file.seek(offset_in(data, self.position))
+            file.write(data[:100][::-1])
+            file.truncate(len(data))
 
 
 @operation

@@ -1,0 +1,110 @@
+"""Sends the requests of ``write`` and ``append``. Large contents go through an upload, which any server can finish."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from functools import partial
+
+from raftfs import limits, paths
+from raftfs.client.api.listing import ListingMixin
+from raftfs.client.callbacks import wait_for_callbacks
+from raftfs.client.http import encoding
+from raftfs.client.http.body import Body, SeekableBody
+from raftfs.client.http.buffered_upload import BufferedUpload, StagedBody
+from raftfs.client.http.download import enforce_call_timeout
+from raftfs.client.http.pauses import retry_after_pause
+from raftfs.client.http.private_uploads import PrivateUploads
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.resume import ResumableUpload
+from raftfs.errors import DeadlineExceeded, InvalidRequest, RaftfsError, UnknownOutcome, UploadNotFound
+from raftfs.models import Entry
+from raftfs.models.transactions import AppendOperation, TransactionRequest, TransactionResult
+from raftfs.net.tokens import make_key
+
+
+async def send_stream(client: ListingMixin, request: Request, stream: Body, upload: BufferedUpload) -> Entry:
+    """Read a stream to its end, and then send ``request`` with its data. The request's timeout covers both."""
+    started_s = time.monotonic()
+    async with upload:
+        try:
+            async with enforce_call_timeout(request.timeout_s):
+                async for chunk in stream.chunks():
+                    await upload.append(chunk)
+                    stream.on_progress(upload.size)
+                    await wait_for_callbacks()
+                body = await upload.finish()
+        except DeadlineExceeded as error:
+            error.outcome = error.outcome or "not_applied"
+            raise
+        if request.timeout_s is not None:
+            left_s = request.timeout_s - (time.monotonic() - started_s)
+            request = replace(request, timeout_s=max(left_s, limits.CLIENT_RETRY_DELAY_S_MIN))
+        return await send_body(client, replace(request, body=body), body, checksum=upload.has_checksum)
+
+
+async def send_body(client: ListingMixin, request: Request, body: Body, *, checksum: bool) -> Entry:
+    """Send ``request``, a PUT or PATCH of a file, whose ``body`` can be sent more than once."""
+    if checksum:
+        sha256 = body.sha256 if isinstance(body, StagedBody) else await encoding.compute_sha256(body.chunks())
+        assert sha256 is not None, "a file with a checksum is not patched"
+        request = replace(request, headers={**request.headers, **encoding.digest_header(sha256)})
+    if isinstance(body, StagedBody):
+        return await _commit_upload(client, replace(request, is_transfer=True, upload=body.upload), body)
+    if body.size is not None and body.size <= limits.BUFFERED_BODY_BYTES_MAX:
+        return await client._fetch_json(request, Entry)
+    request = replace(request, is_transfer=True)
+    if request.method != "PUT" or not isinstance(body, SeekableBody):
+        return await _transfer(client, request)
+    if body.upload is not None:
+        return await _transfer(client, replace(request, upload=body.upload))
+    async with PrivateUploads(client._transport) as uploads:
+        return await _transfer(client, replace(request, upload=ResumableUpload.unstarted(uploads.add())))
+
+
+async def _transfer(client: ListingMixin, request: Request) -> Entry:
+    return await retry_after_pause(request, partial(client._fetch_json, request, Entry), client.options.deadline_s)
+
+
+async def _commit_upload(client: ListingMixin, request: Request, body: StagedBody) -> Entry:
+    request = replace(request, headers={**request.headers, "Idempotency-Key": make_key()})
+    send = partial(client._fetch_json, request, Entry)
+    try:
+        return await retry_after_pause(request, send, client.options.deadline_s, applies_once=True)
+    except InvalidRequest as error:
+        # Releases up to 0.3.0 reject the upload of an append; any other such error will recur below.
+        if request.method != "PATCH" or type(error) is not InvalidRequest or "Repr-Digest" in request.headers:
+            raise
+    return await _append_in_transaction(client, request, body)
+
+
+async def _append_in_transaction(client: ListingMixin, request: Request, body: StagedBody) -> Entry:
+    path = str(request.filenames[0])
+    headers = request.headers
+    append = AppendOperation(
+        path=path,
+        upload=body.upload.name,
+        size=body.size,
+        offset=headers.get("Raftfs-Offset"),
+        if_match=headers["If-Match"].strip('"r') if "If-Match" in headers else None,
+        content_type=headers.get("Content-Type"),
+        parents="parents" in request.query,
+    )
+    sent = json_request(
+        "POST",
+        "/v1/transactions",
+        TransactionRequest(operations=[append]),
+        request.timeout_s,
+        query={name: value for name, value in request.query.items() if name == "ack"},
+        headers={name: value for name, value in headers.items() if name == "Raftfs-Lease"},
+    )
+    try:
+        result = await client._fetch_json(sent, TransactionResult)
+    except UploadNotFound as error:  # during an upgrade, a newer leader may have applied the first request
+        raise UnknownOutcome(f"the append may or may not have been applied: {error.detail}") from error
+    try:
+        return await client.stat(path, revision=result.revision, timeout=request.timeout_s)
+    except RaftfsError:  # such as Forbidden for a token that may only write; the append itself has succeeded
+        now_ms = round(time.time() * 1000)
+        known = result.results[0].model_dump()
+        return Entry(path=path, name=paths.split(path)[1], created_ms=now_ms, modified_ms=now_ms, **known)
