@@ -53,7 +53,7 @@ class Auth(Namespace[C]):
     @call(was="whoami")
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
         """Return the name that this client is authenticated as, and its permissions. Raises Unauthorized."""
-        return await self._get("/v1/whoami", Whoami, timeout)
+        return await self._client._fetch_json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
 
     @call(was="providers")
     async def providers(self, *, timeout: float | None = None) -> list[Provider]:
