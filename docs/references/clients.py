@@ -23,8 +23,6 @@ TASKS = {
     "Disconnect": ("close",),
 }
 
-TASKS = {task: tuple(name for name in names if hasattr(raftfs.Client, name)) for task, names in TASKS.items()}
-
 WITHOUT_NEW_NAME = {
     "Client.from_options": "`Client(...)` with the same arguments",
     "Client.iterdir": link("Client.list"),

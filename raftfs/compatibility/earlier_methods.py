@@ -19,6 +19,7 @@ _METHOD_ATTRIBUTES: Final = frozenset(
 
 def add_method(base: type, name: str, function: Callable[..., Any], namespace: type) -> None:
     """Make ``function``, which implements a method of ``namespace``, the method ``name`` of the clients."""
+    function.__module__ = "raftfs"  # pickle finds the function by these names
     function.__name__ = name
     function.__qualname__ = f"{'AsyncClient' if base is EarlierAsyncNames else 'Client'}.{name}"
     if name in NAMESPACE_NAMES:

@@ -22,6 +22,7 @@ def test_each_new_name_is_the_method_with_the_earlier_name(client: type) -> None
     fs = client("http://127.0.0.1:1")
     for earlier, new in new_names().items():
         assert getattr(fs, earlier) == operator.attrgetter(new)(fs)
+        assert pickle.loads(pickle.dumps(getattr(client, earlier))) is getattr(client, earlier)
 
 
 async def test_both_clients_work_with_both_names(blocking: Client, fs: AsyncClient, folder: str) -> None:

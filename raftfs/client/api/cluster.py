@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+import raftfs
 from raftfs import limits
 from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.erasure_status import ErasureTracker
@@ -28,7 +29,6 @@ from raftfs.models import (
     Settings,
     TransferRequest,
 )
-from raftfs.models.monitoring import MemberUsage, UsageReport
 from raftfs.models.validation import build_model
 from raftfs.wording import plural
 
@@ -254,8 +254,10 @@ class Cluster(Namespace[C]):
         return (await self._fetch(request, ScrubReports)).members
 
     @call()
-    async def usage(self, *, timeout: float | None = None) -> list[MemberUsage]:
+    async def usage(self, *, timeout: float | None = None) -> list[raftfs.MemberUsage]:
         """Return what uses each member's disk. Requires ``admin:/``. Raises NoSuchRoute before release 0.3.1."""
+        from raftfs.models.monitoring import UsageReport  # slow to import, and rarely needed
+
         return (await self._get("/v1/cluster/usage", UsageReport, timeout)).members
 
     async def _find_data_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:

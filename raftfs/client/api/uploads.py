@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client.api.namespace import C, Namespace, call
@@ -16,8 +16,7 @@ from raftfs.net.upload_names import multipart_id_of_part, multipart_name
 from raftfs.paths import StorePath
 
 
-@dataclass(frozen=True, slots=True)
-class UnfinishedUpload:
+class UnfinishedUpload(NamedTuple):
     """An upload that has received data, but has not become a file yet."""
 
     path: str
