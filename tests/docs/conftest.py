@@ -256,10 +256,10 @@ class ExampleRunner:
 
     def _to_real_ports(self, text: str) -> str:
         text = re.sub(r"raftfs dev up(?!.* --port)", f"raftfs dev up --port {DOCUMENTED_PORTS.start}", text)
-        return _translate_ports(text, DOCUMENTED_PORTS.start, self._port)
+        return translate_ports(text, DOCUMENTED_PORTS.start, self._port)
 
     def _to_documented_ports(self, text: str) -> str:
-        return _translate_ports(text, self._port, DOCUMENTED_PORTS.start)
+        return translate_ports(text, self._port, DOCUMENTED_PORTS.start)
 
     def close(self) -> None:
         self._closing.close()
@@ -270,7 +270,7 @@ class ExampleRunner:
                 self._shell.run(f"raftfs dev down --dir '{cluster}'")
 
 
-def _translate_ports(text: str, old: int, new: int) -> str:
+def translate_ports(text: str, old: int, new: int) -> str:
     """Return ``text`` with the port range that starts at ``old`` mapped to the range that starts at ``new``."""
     ports = {str(old + offset): str(new + offset) for offset in range(len(DOCUMENTED_PORTS))}
     return re.sub(r"(?<![\w.])\d{4,5}(?![\w.]*\d)", lambda found: ports.get(found[0], found[0]), text)

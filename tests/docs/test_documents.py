@@ -60,6 +60,7 @@ MAIN_PAGES = (
 """The pages that CI has time for."""
 
 TESTED_ELSEWHERE = {
+    "docs/examples/index.md": "tests/docs/test_example_programs.py",
     "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",

@@ -48,7 +48,8 @@ def test_all_python_examples_pass_strict_type_checking(tmp_path: Path) -> None:
             pages[module] = str(page.relative_to(ROOT))
             (tmp_path / module).write_text(source, encoding="utf-8")
     assert len(pages) >= 5
+    programs = sorted((ROOT / "docs/examples").glob("*.py"))
     (tmp_path / "mypy.ini").write_text(CONFIG.format(root=ROOT), encoding="utf-8")
-    command = [sys.executable, "-m", "mypy", "--config-file", "mypy.ini", *pages]
+    command = [sys.executable, "-m", "mypy", "--config-file", "mypy.ini", *pages, *programs]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, re.sub(r"page_\d+\.py", lambda found: pages[found[0]], done.stdout + done.stderr)

@@ -38,7 +38,9 @@ class RawReader(io.RawIOBase):
         self._client = client  # its finalizer would stop the thread
         self._thread = thread
         self._reader = reader
-        self._position = reader.tell()  # the reader is further if a call was interrupted before it had returned its data
+        self._position = (
+            reader.tell()
+        )  # the reader is further if a call was interrupted before it had returned its data
         self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
 

@@ -1,0 +1,274 @@
+"""Each program in docs/examples keeps the promises of its page while the cluster's leader is killed."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+import raftfs
+from raftfs.errors import DeadlineExceeded, Unauthorized, Unavailable
+from raftfs.testing import LocalCluster
+from raftfs.testing.ports import free_block
+from tests.docs.conftest import DOCUMENTED_PORTS, ExampleRunner, translate_ports
+from tests.support.clusters import run_cluster, wait_until
+from tests.support.ports import free_address
+from tests.support.repository import ROOT
+
+EXAMPLES = ROOT / "docs/examples"
+LINES_MAX = 79
+MIB = 2**20
+
+
+class Program:
+    """A running example, whose output goes to a file."""
+
+    def __init__(self, command: list[str], log: Path, environment: dict[str, str]) -> None:
+        self._log = log
+        with log.open("wb") as output:
+            self.process = subprocess.Popen(command, cwd=log.parent, env=environment, stdout=output, stderr=output)
+
+    @property
+    def output(self) -> str:
+        return self._log.read_text()
+
+    def wait_for(self, text: str, count: int = 1) -> None:
+        def has_printed() -> bool:
+            assert self.process.poll() is None, self.output
+            return self.output.count(text) >= count
+
+        wait_until(f"{text!r} in {self._log.name}", has_printed)
+
+    def stop(self) -> None:
+        """Send SIGTERM, and require a clean exit."""
+        self.process.terminate()
+        assert self.process.wait(60) == 0, self.output
+        assert not re.search("Traceback|Warning|Unclosed|never retrieved", self.output), self.output
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+Start = Callable[..., Program]
+
+
+@pytest.fixture
+def start(tmp_path: Path) -> Iterator[Start]:
+    """Starts programs in ``tmp_path``. At the end of the test, it kills them and prints their output."""
+    programs: list[Program] = []
+
+    def start(script: Path, *arguments: str) -> Program:
+        command = [sys.executable, "-u", "-W", "default", str(script), *arguments]
+        programs.append(Program(command, tmp_path / f"{len(programs)}.log", dict(os.environ)))
+        return programs[-1]
+
+    yield start
+    for program in programs:
+        program.kill()
+        print(f"--- {program.process.args}\n{program.output}")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with run_cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def fs(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[raftfs.Client]:
+    """A client. The programs get the nodes' own URLs, so that no frontend hides a failure from them."""
+    for node in cluster.nodes:
+        cluster.start(node)
+    leader = cluster.leader()
+    leader_first = sorted(cluster.nodes, key=lambda node: node != leader)
+    monkeypatch.setenv("RAFTFS_ENDPOINTS", ",".join(map(cluster.url_of, leader_first)))
+    with cluster.client() as client:
+        yield client
+
+
+def kill_leader(cluster: LocalCluster) -> str:
+    leader = cluster.leader()
+    cluster.kill(leader)
+    return leader
+
+
+def test_programs_are_short_and_shown_in_the_manual() -> None:
+    programs = sorted(EXAMPLES.glob("*.py"))
+    shown = re.findall(r"\{literalinclude\} (\S+)", (EXAMPLES / "index.md").read_text())
+    assert [program.name for program in programs] == sorted(shown)
+    for program in programs:
+        assert len(program.read_text().splitlines()) <= LINES_MAX, program.name
+        assert f"test_{program.stem}" in globals()
+
+
+def request(address: str, method: str, name: str, body: object = None) -> tuple[int, bytes]:
+    with closing(http.client.HTTPConnection(address, timeout=120)) as connection:
+        connection.request(method, f"/files/{name}", body)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+def peak_memory_bytes(program: Program) -> int:
+    status = Path(f"/proc/{program.process.pid}/status").read_text()
+    return int(re.search(r"VmHWM:\s+(\d+) kB", status)[1]) * 1024
+
+
+@pytest.mark.cluster
+def test_web_service(cluster: LocalCluster, fs: raftfs.Client, start: Start) -> None:
+    address = free_address()
+    service = start(EXAMPLES / "web_service.py", address.rpartition(":")[2])
+    service.wait_for("Running on")
+    assert request(address, "GET", "video")[0] == 404
+    assert request(address, "PUT", "..%2Foutside", b"x")[0] == 400
+    memory_when_idle = peak_memory_bytes(service)
+    content = random.Random(0).randbytes(128 * MIB)
+
+    def upload_with_a_failover() -> Iterator[bytes]:
+        yield content[: 50 * MIB]
+        cluster.start(kill_leader(cluster), wait=False)
+        yield content[50 * MIB :]
+
+    assert request(address, "PUT", "video", upload_with_a_failover())[0] == 201
+
+    with closing(http.client.HTTPConnection(address)) as abandoned:
+        abandoned.request("PUT", "/files/video", content[: 20 * MIB], {"Content-Length": str(len(content))})
+
+    cluster.wait_ready()
+    with closing(http.client.HTTPConnection(address, timeout=120)) as connection:
+        connection.request("GET", "/files/video")
+        download = connection.getresponse()
+        beginning = download.read(MIB)
+        assert len(fs.history.list("/uploads/video").versions) == 1
+        assert request(address, "PUT", "video", b"replaced")[0] == 201
+        kill_leader(cluster)
+        is_identical = beginning + download.read() == content
+        assert is_identical
+
+    assert peak_memory_bytes(service) - memory_when_idle < len(content) * 3 // 4
+    assert request(address, "GET", "video") == (200, b"replaced")
+    assert [request(address, "DELETE", "video")[0] for _ in range(2)] == [204, 204]
+    assert not fs.exists("/uploads/video")
+    service.stop()
+
+
+@pytest.mark.cluster
+def test_job_queue(cluster: LocalCluster, fs: raftfs.Client, start: Start) -> None:
+    names = [f"job-{number:02}" for number in range(12)]
+    with fs.transaction() as tx:
+        for name in names[:-1]:
+            tx.write_text(f"/jobs/todo/{name}", name, parents=True)
+
+    crashed = start(EXAMPLES / "job_queue.py")
+    crashed.wait_for("started")
+    crashed.kill()
+
+    stopped = start(EXAMPLES / "job_queue.py")
+    stopped.wait_for("started")
+    stopped.stop()
+    assert stopped.output.count("started") == stopped.output.count("finished") < len(names) - 2
+    assert not [lease for lease in fs.leases.list() if lease.holder.endswith(f" {stopped.process.pid}")]
+
+    workers = [start(EXAMPLES / "job_queue.py") for _ in range(2)]
+    wait_until("a running job", lambda: any("started" in worker.output for worker in workers))
+    kill_leader(cluster)
+    wait_until("an empty queue", lambda: not fs.list_page("/jobs/todo").entries)
+    fs.write_text(f"/jobs/todo/{names[-1]}", names[-1])  # for idle workers
+    wait_until("the last result", lambda: fs.exists(f"/jobs/done/{names[-1]}"))
+    for worker in workers:
+        worker.stop()
+
+    for name in names:
+        assert fs.read_text(f"/jobs/done/{name}") == name.upper()
+        assert len(fs.history.list(f"/jobs/done/{name}").versions) == 1
+
+
+@pytest.mark.cluster
+def test_leader_election(cluster: LocalCluster, fs: raftfs.Client, start: Start) -> None:
+    def read_log() -> list[tuple[int, str]]:
+        lines = fs.read_text("/scheduler/log").splitlines() if fs.exists("/scheduler/log") else []
+        return [(int(token), name) for token, name in map(str.split, lines)]
+
+    def wait_for_entry(by: str = "") -> str:
+        """Wait until a candidate, by default either one, has appended to the log. Return its name."""
+        length = len(read_log())
+        return wait_until("an entry", lambda: [name for _, name in read_log()[length:] if by in name])[-1]
+
+    candidates = {name: start(EXAMPLES / "leader_election.py", name) for name in ("ada", "bob")}
+    wait_for_entry()
+    kill_leader(cluster)
+    first = wait_for_entry()
+    (second,) = candidates.keys() - {first}
+
+    losses = candidates[first].output.count("has lost the lease")
+    candidates[first].process.send_signal(signal.SIGSTOP)
+    wait_for_entry(second)
+    candidates[first].process.send_signal(signal.SIGCONT)
+    candidates[first].wait_for("has lost the lease", losses + 1)
+
+    candidates[second].stop()
+    wait_for_entry(first)
+    candidates[first].stop()
+    assert "/scheduler/leader" not in [lease.name for lease in fs.leases.list()]
+
+    log = read_log()
+    tokens = [token for token, _ in log]
+    assert tokens == sorted(tokens), "a deposed leader has written"
+    assert len(set(log)) == len(set(tokens)) >= 3, "two leaders had the same token"
+
+
+@pytest.mark.cluster
+def test_embedded_nodes(start: Start, tmp_path: Path) -> None:
+    with closing(ExampleRunner(tmp_path)) as reader:
+        reader.run((EXAMPLES / "index.md").read_text(), "docs/examples/index.md")  # creates the certificates
+    source = translate_ports((EXAMPLES / "embedded_nodes.py").read_text(), DOCUMENTED_PORTS.start, free_block())
+    script = tmp_path / "embedded_nodes.py"
+    script.write_text(source)
+    urls = re.findall(r'url="(.+?)"', source)
+    pki = tmp_path / "pki"
+    incremented = "incremented the counter"
+
+    instances = {name: start(script, name) for name in ("n1", "n2")}
+    for instance in instances.values():
+        instance.wait_for("waiting for the cluster")
+
+    with raftfs.Client(urls, ca=pki / "ca.crt", cert=pki / "n1.crt", key=pki / "n1.key") as admin:
+        with pytest.raises((Unavailable, DeadlineExceeded)):
+            admin.stat("/", timeout=2)
+        instances["n3"] = start(script, "n3")
+        for instance in instances.values():
+            instance.wait_for(incremented)
+
+        with raftfs.Client(urls, ca=pki / "ca.crt") as anonymous, pytest.raises(Unauthorized):
+            anonymous.read("/app/counter")
+
+        leader = admin.admin.cluster.status().leader.id
+        killed = instances.pop(leader)
+        killed.kill()
+        for instance in instances.values():
+            instance.wait_for(incremented, instance.output.count(incremented) + 2)
+        instances[leader] = start(script, leader)
+        instances[leader].wait_for(incremented)
+
+        assert sorted(token.name for token in admin.admin.tokens.list()) == ["app-n1", "app-n2", "app-n3"]
+        assert admin.history.list("/app/counter").versions[0].author.name.startswith("app-")
+
+        def count_reported() -> int:
+            return sum(instance.output.count(incremented) for instance in (killed, *instances.values()))
+
+        at_least = count_reported()
+        counter = int(admin.read("/app/counter"))
+        # Each process may have made one increment that it has not reported.
+        assert at_least <= counter <= count_reported() + len(instances) + 1
+
+    for instance in instances.values():
+        instance.stop()
