@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
     from raftfs import Client, LocalCluster
+    from raftfs.testing.cleaner import StoreCleaner
     from raftfs.testing.processes import Process
 
     _Fingerprint = tuple[list[Process | None], int | None]
@@ -58,21 +60,55 @@ def raftfs_client(
     raftfs_cluster: LocalCluster, raftfs_cluster_options: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Client]:
     """A ``raftfs.Client`` for ``raftfs_cluster``. Each test starts with all servers running and a new, empty store: if
-    anything has changed, the cluster is reset."""
+    anything has changed, the cluster is reset, which takes seconds. ``raftfs_store`` is much faster."""
+    _point_environment_at(raftfs_cluster, monkeypatch)
+    _reset_if_changed(raftfs_cluster, raftfs_cluster_options)
+    with raftfs_cluster.client() as client:
+        yield client
+
+
+@pytest.fixture
+def raftfs_store(
+    raftfs_cluster: LocalCluster,
+    raftfs_cluster_options: dict[str, Any],
+    _raftfs_cleaner: StoreCleaner,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Iterator[Client]:
+    """A ``raftfs.Client`` for ``raftfs_cluster``. Each test starts with all servers running and an empty store. What
+    earlier tests have left is deleted, so their files remain in the history and the trash, and revisions keep rising.
+    The cluster is reset only if that is not enough."""
+    _point_environment_at(raftfs_cluster, monkeypatch)
+    if not _raftfs_cleaner.try_to_empty():
+        _reset_if_changed(raftfs_cluster, raftfs_cluster_options)
+        _raftfs_cleaner.record_as_empty()
+    with raftfs_cluster.client() as client:
+        yield client
+
+
+@pytest.fixture(scope="session")
+def _raftfs_cleaner(raftfs_cluster: LocalCluster) -> Iterator[StoreCleaner]:
+    from raftfs.testing.cleaner import StoreCleaner
+
+    with closing(StoreCleaner(raftfs_cluster)) as cleaner:
+        yield cleaner
+
+
+def _point_environment_at(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another fixture may have loaded the developer's settings since the cluster started."""
     from raftfs.client import environment
 
-    # Another fixture may have loaded the developer's settings since the cluster started.
     for name in environment.CLUSTER_VARIABLES:
         if name != environment.CONFIG_DIR_VARIABLE:
             monkeypatch.delenv(name, raising=False)
-    for name, value in raftfs_cluster.environment.items():
+    for name, value in cluster.environment.items():
         monkeypatch.setenv(name, value)
-    when_empty = _fingerprints_when_empty.get(raftfs_cluster)
-    if when_empty is None or _read_fingerprint(raftfs_cluster) != when_empty:
-        raftfs_cluster.reset()
-        _record_as_empty(raftfs_cluster, raftfs_cluster_options)
-    with raftfs_cluster.client() as client:
-        yield client
+
+
+def _reset_if_changed(cluster: LocalCluster, options: dict[str, Any]) -> None:
+    when_empty = _fingerprints_when_empty.get(cluster)
+    if when_empty is None or _read_fingerprint(cluster) != when_empty:
+        cluster.reset()
+        _record_as_empty(cluster, options)
 
 
 def _record_as_empty(cluster: LocalCluster, options: dict[str, Any]) -> None:

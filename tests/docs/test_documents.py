@@ -64,6 +64,7 @@ TESTED_ELSEWHERE = {
     "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
+    "docs/how-to/testing.md": "tests/testing/test_plugin.py",
     "docs/how-to/recipes.md": "tests/system/s3_clients/test_recipes.py",
     "docs/how-to/smb-sftp.md": "tests/mount/test_smb_and_sftp.py",
     "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",

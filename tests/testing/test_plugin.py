@@ -9,6 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.docs.conftest import code_blocks
+from tests.support.repository import ROOT
+
 SUITE = """
 import fsspec
 import pytest
@@ -42,6 +45,21 @@ def test_that_follows(raftfs_cluster, raftfs_client):
     assert list(raftfs_client.list("/")) == []
     assert list(raftfs_client.snapshot_list()) == []
     raftfs_client.create_bucket("needs-the-newest-format", object_lock=True)
+
+processes = []
+
+def test_store_after_the_other_fixture(raftfs_cluster, raftfs_store):
+    assert list(raftfs_store.list("/")) == []
+    raftfs.connect().write("/d/f", b"x", parents=True)
+    processes.append(raftfs_cluster.pid("n1"))
+
+def test_store_is_emptied_without_a_restart(raftfs_cluster, raftfs_store):
+    assert fsspec.filesystem("raftfs").ls("/") == []
+    assert processes == [raftfs_cluster.pid("n1")]
+    raftfs_cluster.kill("n1")
+
+def test_store_after_a_kill(raftfs_store):
+    assert list(raftfs_store.list("/")) == []
 """
 
 PRINT_IMPORTS = """
@@ -52,9 +70,8 @@ print(sorted(name for name in set(sys.modules) - before if "pytest" not in name 
 """
 
 
-@pytest.mark.cluster
-def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
-    (tmp_path / "test_mine.py").write_text(SUITE, encoding="utf-8")
+def run_suite(tmp_path: Path, source: str) -> str:
+    (tmp_path / "test_mine.py").write_text(source, encoding="utf-8")
     without = ["-p", "no:cacheprovider", "-p", "no:asyncio"]
     command = [sys.executable, "-m", "pytest", "-q", "-W", "error", *without, "test_mine.py"]
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "RAFTFS"))}
@@ -62,7 +79,18 @@ def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
     environment |= {"RAFTFS_CONFIG_DIR": str(tmp_path), "RAFTFS_CONNECTION": "prod", "RAFTFS_TOKEN": "of-prod"}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "4 passed" in done.stdout
+    return done.stdout
+
+
+@pytest.mark.cluster
+def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
+    assert "7 passed" in run_suite(tmp_path, SUITE)
+
+
+@pytest.mark.deep
+def test_examples_of_the_manual_pass(tmp_path: Path) -> None:
+    blocks = code_blocks((ROOT / "docs/how-to/testing.md").read_text(encoding="utf-8"))
+    assert "2 passed" in run_suite(tmp_path, "\n".join(block.text for block in blocks if block.language == "python"))
 
 
 def test_unused_plugin_imports_almost_nothing() -> None:
