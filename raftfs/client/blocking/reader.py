@@ -40,7 +40,7 @@ class RawReader(io.RawIOBase):
         self._reader = reader
         self._position = (
             reader.tell()
-        )  # the reader is further if a call was interrupted before it had returned its data
+        )  # the reader is further if a call was interrupted before it returned
         self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
 
