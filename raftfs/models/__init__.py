@@ -739,11 +739,13 @@ class LeaseEntry(_Response):
 
 class LeaseTurn(_Response):
     """The response to a client that waits for a lease. If ``is_due`` is true, the client should acquire the lease now.
-    Otherwise ``detail`` says what it waits for. ``ticket`` determines its place in the queue."""
+    Otherwise ``detail`` says what it waits for. ``ticket`` determines its place in the queue. Far back in a long
+    queue, ``pause_s`` is how long to wait before the next request; otherwise it is 0."""
 
     is_due: bool
     ticket: int
     detail: str
+    pause_s: float
 
 
 class LeaseList(_Response):

@@ -58,8 +58,8 @@ class LeaseWaiter:
                 self._permit = asyncio.create_task(self._transport.held_request_permits.acquire())
             # No time is left if the request was held. Otherwise this client or the server is at its limit.
             pause_s = sent_s + min(wait_s, limits.LEASE_ASK_S_MAX) - time.monotonic()
-            if has_permit:
-                await asyncio.sleep(pause_s)
+            if has_permit or turn.pause_s:
+                await asyncio.sleep(max(pause_s, min(turn.pause_s, deadline_s - time.monotonic())))
             else:
                 await asyncio.wait([self._permit], timeout=pause_s)
 

@@ -38,7 +38,12 @@ class ResumableUpload(NamedUpload):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if kind is None and self._lock_fd is not None and self.record is not None:
+            self.record.unlink(missing_ok=True)
+        self.close()
+
+    def close(self) -> None:
+        """Unlock the record."""
         if self._lock_fd is not None:
-            if kind is None and self.record is not None:
-                self.record.unlink(missing_ok=True)
             os.close(self._lock_fd)
+            self._lock_fd = None

@@ -92,8 +92,8 @@ class LeaseRoutes(RouteGroup):
         "POST /v1/waiters/{name}",
         "Wait for your turn to acquire a lease.",
         text="Waiters get their turns in order of arrival. Repeat the request until `is_due` is true, and then send "
-        "`POST /v1/leases`. If that fails with `lease_held`, continue to wait. A waiter that sends no request for "
-        f"{limits.LEASE_WAITER_SILENCE_S_MAX:g} seconds is skipped. Clients that do not wait here can overtake it.",
+        "`POST /v1/leases`. If that fails with `lease_held`, continue to wait. A waiter whose next request is "
+        f"{limits.LEASE_WAITER_SILENCE_S_MAX:g} seconds late is skipped. Clients that do not wait can overtake it.",
         query=(_WAITER, _TICKET, _WAIT),
         headers=(),
         responses={200: ResponseSpec("It is the waiter's turn, or the time has passed.", LeaseTurn)},
@@ -102,7 +102,8 @@ class LeaseRoutes(RouteGroup):
         place = await self.service.lease_queues.wait(
             normalize(request.path), _waiter_id(request), request.query.get("ticket"), request.query.get("wait"), write
         )
-        return json_response({"is_due": place.obstacle is None, "ticket": place.ticket, "detail": place.obstacle or ""})
+        turn = {"is_due": place.obstacle is None, "ticket": place.ticket, "pause_s": place.pause_s}
+        return json_response(turn | {"detail": place.obstacle or ""})
 
     @json_write_endpoint(
         "DELETE /v1/waiters/{name}",

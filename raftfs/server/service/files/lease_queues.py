@@ -23,10 +23,12 @@ from raftfs.server.state.locking.leases import describe_held_lease, find_lease
 
 
 class Place(NamedTuple):
-    """The response to a waiter. ``obstacle`` says what it still waits for, and is None if it is its turn."""
+    """The response to a waiter. ``obstacle`` says what it still waits for, and is None if it is its turn.
+    ``pause_s`` is how long it should wait before its next request."""
 
     ticket: int
     obstacle: str | None
+    pause_s: float
 
 
 @dataclass(eq=False)
@@ -96,7 +98,8 @@ class LeaseQueues:
         waiter = self._find_or_add(name, id, ticket)
         waiter.is_offered = False
         wait_s = min(wait_s, self._hold_s, self._proposer.timeout_s(write.timeout_s) / 2)
-        if wait_s > 0 and self._held_requests.try_take(waiter.owner):
+        pause_s = self._pause_s(waiter)
+        if wait_s > 0 and not pause_s and self._held_requests.try_take(waiter.owner):
             try:
                 await self._hold(waiter, wait_s)
             finally:
@@ -104,8 +107,8 @@ class LeaseQueues:
         self._proposer.require_leader()
         obstacle, _ = self._find_obstacle(waiter)
         waiter.is_offered = obstacle is None
-        waiter.expires_s = asyncio.get_running_loop().time() + self._silence_s
-        return Place(waiter.ticket, obstacle)
+        waiter.expires_s = asyncio.get_running_loop().time() + pause_s + self._silence_s
+        return Place(waiter.ticket, obstacle, pause_s)
 
     async def leave(self, name: str, id: str, write: WriteOptions) -> None:
         """Give up a place. Raises the same errors as ``wait``."""
@@ -153,6 +156,14 @@ class LeaseQueues:
     def _is_first(self, waiter: _Waiter) -> bool:
         queue = self._queues.get(waiter.name)
         return queue is None or queue[0] is waiter or waiter.ticket < queue[0].ticket
+
+    def _pause_s(self, waiter: _Waiter) -> float:
+        """Return 0 at the front of a queue. Further back, the pause grows with the position, so that a long queue
+        neither loads the cluster nor takes the held requests from those whose turn comes soon."""
+        ahead = bisect.bisect_left(self._queues.get(waiter.name, []), waiter.ticket, key=lambda one: one.ticket)
+        if ahead < limits.LEASE_QUEUE_FRONT:
+            return 0.0
+        return min(ahead / limits.LEASE_QUEUE_FRONT * limits.LEASE_ASK_S_MAX, limits.LEASE_PAUSE_S_MAX)
 
     def _find_or_add(self, name: str, id: str, ticket: int | None) -> _Waiter:
         """Return a waiter. If there is no capacity for a new one, it is not stored."""

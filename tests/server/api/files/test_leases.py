@@ -161,21 +161,16 @@ async def test_silent_waiter_is_skipped(api: ApiDriver, service: Service) -> Non
 
 
 @pytest.mark.usefixtures("patient")
-async def test_waiters_beyond_the_limit_of_held_requests_keep_their_places(api: ApiDriver) -> None:
-    await acquire_lease(api, "other")
-    await acquire_lease(api)
-    count = limits.LEASE_HELD_REQUESTS_MAX + 1
-    requests = [
-        asyncio.create_task(api("POST", f"waiters/other?waiter={number}&wait=3600", Raftfs_Timeout="3600"))
-        for number in range(count)
-    ]
-    done, held = await asyncio.wait(requests, timeout=60, return_when=asyncio.FIRST_COMPLETED)
-    assert len(done) == 1
-    assert not (await ask(api, "first", "wait=3600"))["is_due"]
-    await api("DELETE", "leases/job")
-    assert [(await ask(api, waiter))["is_due"] for waiter in ("second", "first")] == [False, True]
-    for number in range(count):
-        await api("DELETE", f"waiters/other?waiter={number}")
+@pytest.mark.parametrize(("leases", "held_max"), [(1, limits.LEASE_QUEUE_FRONT), (10, limits.LEASE_HELD_REQUESTS_MAX)])
+async def test_requests_beyond_a_limit_are_not_held(api: ApiDriver, leases: int, held_max: int) -> None:
+    for number in range(leases):
+        await acquire_lease(api, str(number))
+    targets = [f"waiters/{number % leases}?waiter={number}" for number in range(held_max + 1)]
+    requests = [asyncio.create_task(api("POST", f"{target}&wait=3600", Raftfs_Timeout="3600")) for target in targets]
+    (done,), held = await asyncio.wait(requests, timeout=60, return_when=asyncio.FIRST_COMPLETED)
+    assert "me holds the lease" in done.result()[1]["detail"]
+    for target in targets:
+        await api("DELETE", target)
     await asyncio.gather(*held)
 
 
