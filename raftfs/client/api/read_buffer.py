@@ -36,26 +36,29 @@ class ReadBuffer(Generic[AnyStr]):
         """Remove and return the first ``size`` items, or all if there are fewer."""
         parts = []
         while size > 0 and self._pieces:
-            parts.append(self._take_from_first_piece(self._start + size))
-            size -= len(parts[-1])
+            piece = self._pieces[0]
+            part = piece[self._start : self._start + size]
+            parts.append(part)
+            size -= len(part)
+            self.length -= len(part)
+            self._start += len(part)
+            if self._start == len(piece):
+                self._pieces.popleft()
+                self._start = 0
         return self._empty.join(parts)
 
     def take_short_line(self) -> AnyStr:
-        """Take the next line if it ends in the first piece, as most do. Otherwise take nothing."""
-        if self._pieces and (found := self._pieces[0].find(self._newline, self._start)) >= 0:
-            return self._take_from_first_piece(found + 1)
-        return self._empty
-
-    def _take_from_first_piece(self, stop: int) -> AnyStr:
+        """Take the next line if it ends before the first piece does, as most do. Otherwise take nothing."""
+        if not self._pieces:
+            return self._empty
         piece = self._pieces[0]
-        part = piece[self._start : stop]
-        self.length -= len(part)
-        if stop < len(piece):
-            self._start = stop
-        else:
-            self._pieces.popleft()
-            self._start = 0
-        return part
+        start = self._start
+        stop = piece.find(self._newline, start, -1) + 1
+        if not stop:
+            return self._empty
+        self._start = stop
+        self.length -= stop - start
+        return piece[start:stop]
 
     async def read(self, size: int, receive: Callable[[int], Awaitable[AnyStr]]) -> AnyStr:
         if size < 0:

@@ -38,9 +38,8 @@ class RawReader(io.RawIOBase):
         self._client = client  # its finalizer would stop the thread
         self._thread = thread
         self._reader = reader
-        self._position = (
-            reader.tell()
-        )  # the reader is further if a call was interrupted before it returned
+        # The reader is further if a call was interrupted before it had returned its data.
+        self._position = reader.tell()
         self._turn = asyncio.Lock()  # an interrupted call may still be running
         self.name = name
 

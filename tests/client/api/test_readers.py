@@ -8,7 +8,6 @@ import os
 import random
 import sys
 from collections.abc import Awaitable, Callable
-from concurrent.futures import Future
 from functools import partial
 from types import FrameType
 from typing import Any, TypeVar
@@ -16,6 +15,7 @@ from typing import Any, TypeVar
 import pytest
 
 from raftfs import AsyncClient, Client
+from raftfs.client.blocking.loop_thread import EventLoopThread
 
 T = TypeVar("T")
 
@@ -130,7 +130,7 @@ def test_blocking_chunks_close_the_file_only_at_its_end(blocking: Client, folder
 
 def test_interrupt_after_the_data_has_arrived_skips_nothing(blocking: Client, folder: str) -> None:
     def interrupt(frame: FrameType, event: str, result: object) -> None:
-        if event == "return" and frame.f_code is Future.result.__code__:
+        if event == "return" and frame.f_code is EventLoopThread.run.__code__:
             raise KeyboardInterrupt
 
     blocking.write(f"{folder}/f", DATA, parents=True)
