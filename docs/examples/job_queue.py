@@ -9,7 +9,7 @@ import threading
 import time
 
 import raftfs
-from raftfs.errors import LeaseHeld, LeaseLost, PreconditionFailed
+from raftfs.errors import LeaseHeld, LeaseLost, NotFound, PreconditionFailed
 
 TODO = "/jobs/todo"
 DONE = "/jobs/done"
@@ -41,7 +41,7 @@ def work(fs: raftfs.Client, stop: threading.Event) -> None:
         for job in jobs.entries:
             try:
                 run_job(fs, job.path)
-            except (LeaseHeld, FileNotFoundError):
+            except (LeaseHeld, NotFound):
                 pass  # another worker is running the job, or has finished it
             except (LeaseLost, PreconditionFailed) as error:
                 log.warning("%s: %s", job.name, error)  # this worker was too slow, or the job was replaced

@@ -29,7 +29,7 @@ async def campaign(fs: raftfs.AsyncClient, name: str) -> None:
         log.info("%s is waiting", name)
         try:
             # Candidates get the lease in order. It is renewed in the background, and released when the block ends.
-            async with fs.lease("/scheduler/leader", holder=name, ttl_s=3) as lease:
+            async with fs.lease("/scheduler/leader", holder=name, ttl_s=5) as lease:
                 log.info("%s leads with token %d", name, lease.token)
                 await lead(fs, name, lease)
         except LeaseLost:
