@@ -13,16 +13,8 @@ from unittest import mock
 
 import pytest
 
-from docs.references.clients import new_names
 from raftfs import AsyncClient, Client, VersionList, backup
-
-
-@pytest.mark.parametrize("client", [Client, AsyncClient])
-def test_each_new_name_is_the_method_with_the_earlier_name(client: type) -> None:
-    fs = client("http://127.0.0.1:1")
-    for earlier, new in new_names().items():
-        assert getattr(fs, earlier) == operator.attrgetter(new)(fs)
-        assert pickle.loads(pickle.dumps(getattr(client, earlier))) is getattr(client, earlier)
+from tests.support.released_clients import subclass_source
 
 
 async def test_both_clients_work_with_both_names(blocking: Client, fs: AsyncClient, folder: str) -> None:
@@ -50,6 +42,35 @@ def test_override_of_an_earlier_name_also_serves_the_new_name(server_url: str, f
     with Limited(server_url) as fs:
         fs.mkdir(folder)
         assert fs.admin.quotas.set(folder, files_max=1000).files_max == 7
+
+
+async def test_library_calls_overrides_only_with_released_arguments(
+    server_url: str, folder: str, tmp_path: Path
+) -> None:
+    module: dict[str, Any] = {}
+    exec(subclass_source(lambda name: name not in ("from_options", "send_files")), module)  # a default is a lambda
+    async with module["MyAsyncClient"](server_url) as fs:
+        async with fs.lease(folder) as lease, fs.open(f"{folder}/a", "w", parents=True, lease=lease) as file:
+            await file.write("text")
+        async with fs.open(f"{folder}/a") as file:
+            assert await file.read() == "text"
+        await fs.write_text(f"{folder}/b", await fs.read_text(f"{folder}/a"))
+        async with fs.transaction() as tx:
+            tx.remove(f"{folder}/a")
+        await fs.undelete(f"{folder}/a")
+        await fs.get_tree(folder, tmp_path / "tree")
+        await fs.put_tree(tmp_path / "tree", f"{folder}/put")
+        await fs.sync_put(tmp_path / "tree", f"{folder}/sync", delete=True)
+        await fs.sync_copy(f"{folder}/sync", f"{folder}/copy")
+        assert [entry.name async for entry in fs.iterdir(f"{folder}/copy")] == ["a", "b"]
+        assert len([step async for step in fs.walk(folder)]) == 4
+    inner = {"open_writer", "open_reader", "write", "read", "commit", "lease_release", "list", "export_pages"}
+    assert inner <= module["calls"]
+    with module["MyClient"](server_url) as blocking:
+        with blocking.open(f"{folder}/c", "wb") as file:
+            file.write(b"data")
+        blocking.remove(f"{folder}/c")
+        assert [entry.name for entry in blocking.iterdir(f"{folder}/copy")] == ["a", "b"]
 
 
 async def test_library_works_with_a_subclass_that_shadows_namespaces(
@@ -83,8 +104,10 @@ async def test_library_works_with_a_subclass_that_shadows_namespaces(
 @pytest.mark.parametrize("autospec", [None, True])
 @pytest.mark.parametrize("on_class", [False, True])
 @pytest.mark.parametrize("client", [Client, AsyncClient])
-@pytest.mark.parametrize("name", ["snapshot_list", "buckets"])
-async def test_earlier_names_can_be_patched(name: str, client: type, on_class: bool, autospec: bool | None) -> None:
+@pytest.mark.parametrize(("name", "new"), [("snapshot_list", "snapshots.list"), ("buckets", "buckets.list")])
+async def test_earlier_names_can_be_patched(
+    name: str, new: str, client: type, on_class: bool, autospec: bool | None
+) -> None:
     fs = client("http://127.0.0.1:1")
     original = getattr(fs, name)
     with mock.patch.object(client if on_class else fs, name, autospec=autospec, return_value=["fake"]) as patched:
@@ -93,7 +116,7 @@ async def test_earlier_names_can_be_patched(name: str, client: type, on_class: b
         patched.assert_called_once_with(*[fs] if on_class and autospec else [], timeout=1)
         if name == "snapshot_list":
             assert fs.snapshots.list == fs.snapshot_list
-    assert getattr(fs, name) == original == operator.attrgetter(new_names()[name])(fs)
+    assert getattr(fs, name) == original == operator.attrgetter(new)(fs)
 
 
 @pytest.mark.parametrize("client", [Client, AsyncClient])

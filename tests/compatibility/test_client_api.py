@@ -5,7 +5,9 @@ from __future__ import annotations
 import ast
 import inspect
 import json
+import operator
 import os
+import pickle
 import re
 import shutil
 import subprocess
@@ -17,18 +19,12 @@ import pytest
 
 import raftfs
 from docs.references.clients import TASKS, methods_of, namespaces, new_names
+from tests.support.released_clients import released_methods, subclass_source
 from tests.support.repository import ROOT
 
 HERE = Path(__file__).parent
-RELEASED = ast.parse((HERE / "clients_0_3_0.txt").read_text(encoding="utf-8"))
-"""The public methods of both clients, as ``inspect.signature`` printed them in release 0.3.0."""
-
 FILE_METHODS = {name for names in TASKS.values() for name in names}
 VISIBLE_NAMES = FILE_METHODS | {path.partition(".")[0] for path in namespaces()} | {"options"}
-
-
-def released_methods(client: str) -> list[ast.FunctionDef | ast.AsyncFunctionDef]:
-    return next(node.body for node in RELEASED.body if getattr(node, "name", None) == client)
 
 
 @pytest.mark.parametrize("client", [raftfs.Client, raftfs.AsyncClient])
@@ -52,6 +48,14 @@ def test_released_methods_keep_their_parameters(client: type) -> None:
                 assert parameters[name].default == ast.literal_eval(default), (old.name, name)
 
 
+@pytest.mark.parametrize("client", [raftfs.Client, raftfs.AsyncClient])
+def test_each_new_name_is_the_method_with_the_earlier_name(client: type) -> None:
+    fs = client("http://127.0.0.1:1")
+    for earlier, new in new_names().items():
+        assert getattr(fs, earlier) == operator.attrgetter(new)(fs)
+        assert pickle.loads(pickle.dumps(getattr(client, earlier))) is getattr(client, earlier)
+
+
 def test_each_renamed_method_was_released() -> None:
     assert set(new_names()) <= {method.name for method in released_methods("Client")}
 
@@ -70,24 +74,6 @@ def test_dir_and_jedi_offer_only_file_methods_and_namespaces(client: type, tmp_p
     assert complete("fs") == VISIBLE_NAMES
     for path in ("history", "snapshots", "admin.tokens"):
         assert complete(f"fs.{path}") == dict(methods_of(namespaces()[path])).keys()
-
-
-def write_subclasses(path: Path) -> None:
-    """Write a program that overrides each earlier name with its released signature, and calls ``super()``."""
-    lines = [ast.unparse(node) for node in RELEASED.body if isinstance(node, ast.Import | ast.ImportFrom)]
-    lines.append("from typing_extensions import override")
-    for client in ("Client", "AsyncClient"):
-        lines.append(f"class My{client}(raftfs.{client}):")
-        for method in released_methods(client):
-            if method.name not in new_names():
-                continue
-            arguments = [one.arg for one in method.args.args[1:]]
-            arguments += [f"{one.arg}={one.arg}" for one in method.args.kwonlyargs]
-            arguments += [f"**{method.args.kwarg.arg}"] if method.args.kwarg else []
-            wait = "await " if isinstance(method, ast.AsyncFunctionDef) else ""
-            lines += ["    @override", "    " + ast.unparse(method).partition("\n")[0]]
-            lines.append(f"        return {wait}super().{method.name}({', '.join(arguments)})")
-    path.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
 
 def run_mypy(directory: Path) -> dict[tuple[str, int], str]:
@@ -111,7 +97,7 @@ def run_pyright(directory: Path) -> dict[tuple[str, int], str]:
 @pytest.mark.parametrize("checker", [run_mypy, run_pyright])
 def test_type_checkers_accept_both_names_and_reject_mistakes(checker, tmp_path: Path) -> None:
     shutil.copytree(HERE / "programs", tmp_path, dirs_exist_ok=True)
-    write_subclasses(tmp_path / "subclasses.py")
+    (tmp_path / "subclasses.py").write_text(subclass_source(new_names().__contains__), encoding="utf-8")
     expected = {
         (program.name, number)
         for program in tmp_path.glob("*.py")

@@ -553,14 +553,23 @@ class FileOperationsMixin(ListingMixin):
 
         async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":
-                reader = await self._start_reading(path, **selected)
+                reader = await self._reader_for(path, selected)
                 return reader if "b" in mode else AsyncTextReader(reader, encoding, errors)
-            writer = await self._start_writing(path, kind, **selected)
+            writer = await self._writer_for(path, kind, selected)
             if "b" in mode:
                 return writer
             return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
 
         return Opening(open_file)
+
+    async def _reader_for(self, path: StorePath, options: dict[str, Any]) -> AsyncReader:
+        """Go through the earlier method if it takes these options, because a subclass may have overridden it."""
+        start = self._start_reading if options else self.open_reader
+        return await start(path, **options)
+
+    async def _writer_for(self, path: StorePath, kind: Literal["w", "x", "a"], options: dict[str, Any]) -> AsyncWriter:
+        start = self._start_writing if options.keys() - {"parents", "lease"} else self.open_writer
+        return await start(path, kind, **options)
 
     @earlier_name
     async def _open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:

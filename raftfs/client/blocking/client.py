@@ -259,7 +259,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
             raise ValueError("a file that is opened for appending cannot seek")
         thread = self._get_runtime().thread
         if kind == "r":
-            raw = RawReader(self, thread, self._run_on_loop(lambda c: c._start_reading(path, **selected)), str(path))
+            raw = RawReader(self, thread, self._run_on_loop(lambda c: c._reader_for(path, selected)), str(path))
             file = ReadableFile(raw, limits.CLIENT_SEEK_BYTES)
             if "b" in mode:
                 return file
@@ -269,7 +269,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         elif not seekable and (kind == "a" or "checksum" in selected):
             seekable = False
         keeps_copy = bool(seekable)
-        writer = self._run_on_loop(lambda c: c._start_writing(path, kind, **selected))
+        writer = self._run_on_loop(lambda c: c._writer_for(path, kind, selected))
         if seekable is None:
             keeps_copy = not self._run_on_loop(
                 lambda c: can_patch_uploads(c._transport, paths.normalize(path), options.get("timeout"))
