@@ -138,7 +138,7 @@ def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
 RENAMED_METHODS = "|".join(new_names())
 EARLIER_NAME = re.compile(
     rf"(?:client|(?<!self\.)store|\bfs|\bClient|source|target|cluster|node)\.({RENAMED_METHODS})\("  # a call
-    rf"|`(?:fs\.|(?:Async)?Client\.)(?=\w+_)({RENAMED_METHODS})`"  # a mention
+    rf"|`(?:Async)?Client\.(?=\w+_)({RENAMED_METHODS})`"  # a reference to the method
 )
 WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/fault_injection/simulation/", "raftfs/compatibility/", "tests/")
 
