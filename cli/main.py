@@ -31,6 +31,8 @@ def main() -> None:
         container.exec_default_command()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
+            if sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ:
+                stream.reconfigure(encoding="utf-8")  # the code page of a pipe or file lacks most characters
             stream.reconfigure(errors="backslashreplace")  # escape names that the terminal cannot display
     if "COMP_WORDS" in os.environ:
         from raftfs_cli.arguments import completion

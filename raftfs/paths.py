@@ -7,6 +7,7 @@ is never joined to a path of the local file system.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Final, TypeAlias
@@ -53,6 +54,21 @@ def normalize(
     normal = "/" + trimmed
     if len(normal.encode("utf-8")) > path_bytes_max:
         raise InvalidPath(f"path is over {path_bytes_max} bytes long")
+    return normal
+
+
+def normalize_target(path: StorePath) -> str:
+    """Like ``normalize``, for a path that a client is about to create or write.
+
+    On Windows, a backslash or a drive letter comes from a local path or from ``os.path.join``, and the name could not
+    be downloaded again. Raise InvalidPath for those.
+    """
+    normal = normalize(path)
+    if sys.platform == "win32" and re.search(r"\\|^/[A-Za-z]:|/[A-Za-z]:(/|$)", normal):
+        raise InvalidPath(
+            f"{path} has a backslash or a drive letter, but a path in the store is written as /DIR/FILE",
+            outcome="not_applied",
+        )
     return normal
 
 

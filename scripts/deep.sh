@@ -69,6 +69,8 @@ kubernetes() { scripts/clients.sh --kubernetes && "$bin/python" -m tests.kuberne
 
 packages() { "$bin/python" -m pytest -m deep tests/deploy; } # the Debian package, and the container image
 
+windows() { scripts/packages.sh --wine && scripts/wine.sh --install && "$bin/python" -m tests.windows; } # under Wine
+
 data() { "$bin/tox" run -e data; }
 
 versions() { "$bin/tox" run -e lowest,client,newest,systems; }
@@ -89,7 +91,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging syncs machines kubernetes packages windows data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Install the Debian packages that tests need and that are missing here. Needs root. With --base, install only make
-# and the venv module of Debian's Python.
+# and the venv module of Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs.
 set -euo pipefail
 
 missing=()
@@ -51,7 +51,12 @@ ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
 done
-[ "${1:-}" != --base ] || missing=()
+[ -z "${1:-}" ] || missing=()
+if [ "${1:-}" = --wine ]; then
+    need wine wine
+    [ -x /usr/lib/wine/wine64 ] || missing+=(wine64)
+    need x86_64-w64-mingw32-ld binutils-mingw-w64-x86-64
+fi
 need make make
 /usr/bin/python3 -c "import ensurepip" 2>/dev/null || missing+=(python3-venv)
 

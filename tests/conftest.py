@@ -6,6 +6,7 @@ import gc
 import itertools
 import os
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -53,9 +54,10 @@ settings.register_profile("search", derandomize=False, deadline=None)
 settings.load_profile("fixed")
 
 # nohup and background jobs of shells ignore these signals, and every child process would inherit that.
-signal.signal(signal.SIGHUP, signal.SIG_DFL)
 signal.signal(signal.SIGINT, signal.default_int_handler)
-signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+if sys.platform != "win32":
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
 # The default depends on the machine's cores. `RAFTFS_WORKERS=2 pytest` gives all frontends and gateways two workers.
 os.environ.setdefault("RAFTFS_WORKERS", "1")

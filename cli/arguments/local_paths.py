@@ -1,5 +1,5 @@
 """Arguments that are local paths. Each is checked as it was typed, because a ``Path`` loses both the second slash of a
-URL and the ``./`` that makes a name literal."""
+URL and the ``./`` that makes a name literal. On Windows, this also does what a Unix shell would have done."""
 
 from __future__ import annotations
 
@@ -11,18 +11,30 @@ from copy import copy
 from pathlib import Path
 from typing import Annotated, Any, Final, get_args
 
-from raftfs.disk import remote_spellings
+from raftfs.disk import remote_spellings, windows_paths
 from raftfs_cli.arguments.amounts import parsing_option
 
 CONNECTIONS_ADVICE: Final = "`raftfs connection list` shows the names that can start a path in a store"
 """For commands that also accept ``NAME:/PATH``, where a remote spelling is probably a misspelled name."""
 
 
-def require_source(word: str, advice: str = "") -> None:
-    """Raise InvalidPath if a local path that is only read looks remote. An existing one is accepted unless it is a URL,
-    because a shell expands ``*`` to names without ``./``."""
+def parse_source(word: str, advice: str = "") -> str:
+    """Return a local path that is only read. Raises InvalidPath if it looks remote. An existing one is accepted unless
+    it is a URL, because a shell expands ``*`` to names without ``./``."""
+    word = windows_paths.expand_home(word)
     if remote_spellings.is_url(word) or not os.path.lexists(word):
         remote_spellings.require_local(word, advice)
+    return word
+
+
+def parse_sources(words: list[str], advice: str = "") -> list[str]:
+    """Like ``parse_source``, for an argument that takes several paths. Also raises FileNotFoundError."""
+    return [path for word in words for path in windows_paths.expand_wildcards(parse_source(word, advice))]
+
+
+def parse_destination(word: str, advice: str = "") -> Path:
+    """Return a local path that is written. Raises InvalidPath if it looks remote."""
+    return remote_spellings.require_local(windows_paths.expand_home(word), advice)
 
 
 def with_checked_paths(command: Any) -> Callable[..., None]:
@@ -63,10 +75,9 @@ def _parse_path(given: str | Path) -> Path:
     if os.path.isfile(word):  # an input; no command overwrites a file that such a parameter names
         return Path(_parse_input_file(word))
     with parsing_option():
-        return remote_spellings.require_local(word)
+        return parse_destination(word)
 
 
 def _parse_input_file(word: str) -> str:
     with parsing_option():
-        require_source(word)
-    return word
+        return parse_source(word)

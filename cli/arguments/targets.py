@@ -6,17 +6,15 @@ directory. Otherwise the single source gets the target's name. Missing parent di
 
 from __future__ import annotations
 
-import glob
 import os
 import stat
-import sys
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from raftfs import paths
 from raftfs.client.local.names import safe_local_path
-from raftfs.disk import remote_spellings
+from raftfs.disk import remote_spellings, windows_paths
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
 from raftfs_cli.arguments import store_paths
 from raftfs_cli.selection import parse_location
@@ -35,13 +33,6 @@ class PlannedUpload:
 
 def split_sources_and_target(arguments: list[str], default_target: str) -> tuple[list[str], str]:
     return (arguments[:-1], arguments[-1]) if len(arguments) > 1 else (arguments, default_target)
-
-
-def expand_local_globs(words: list[str]) -> list[str]:
-    """Expand ``*.txt`` and ``~`` on Windows, where shells leave that to the program."""
-    if sys.platform == "win32":
-        words = [name for word in words for name in sorted(glob.glob(os.path.expanduser(word))) or [word]]
-    return words
 
 
 def target_must_be_directory(sources: list[str], target: str) -> bool:
@@ -64,7 +55,7 @@ def plan_uploads(
         try:
             uploads.append(_plan_upload(source, target, into, recursive))
         except (OSError, InvalidPath) as error:
-            if on_error is None or len(sources) == 1 or not os.path.lexists(source):
+            if on_error is None or len(sources) == 1 or isinstance(error, IsADirectory) or not os.path.lexists(source):
                 raise
             on_error(source, error)
     reject_duplicate_targets([upload.target for upload in uploads])
@@ -108,7 +99,7 @@ def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Plann
 def reject_local_paths(arguments: Iterable[str]) -> None:
     """Raise InvalidRequest if an argument names an existing local file: the user probably meant put or get."""
     for word in arguments:
-        if not word.startswith("/") and os.path.lexists(word):
+        if not word.startswith("/") and os.path.lexists(windows_paths.expand_home(word)):
             raise InvalidRequest(
                 f"{word} is a local path, but both paths must be in the store: use `raftfs put` to upload, "
                 "`raftfs get` to download, or `raftfs cp` with the prefix raftfs:/ on paths in the store"

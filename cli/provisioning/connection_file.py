@@ -11,7 +11,7 @@ from pathlib import Path
 from raftfs.client import connections
 from raftfs.client.connections import Connection, SavedConnections
 from raftfs.disk.private_files import open_private, replace_private
-from raftfs.errors import ConfigError
+from raftfs.errors import ConfigError, RaftfsError
 
 
 @contextmanager
@@ -31,6 +31,8 @@ def editing() -> Iterator[SavedConnections]:
             after = _to_toml(saved)
             if after != before:
                 _replace_file(path, after)
+    except RaftfsError:  # from the block; some of these are an OSError, too
+        raise
     except (OSError, RuntimeError) as error:
         raise ConfigError(
             f"cannot save the connections: {error}; set XDG_CONFIG_HOME to a writable directory"

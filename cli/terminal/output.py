@@ -118,7 +118,11 @@ class JsonListPrinter:
 def exit_on_broken_pipe() -> Iterator[None]:
     try:
         yield
-    except BrokenPipeError:
+    except OSError as error:
+        # Windows reports a closed pipe as an invalid argument.
+        is_closed_on_windows = sys.platform == "win32" and error.errno == errno.EINVAL and error.filename is None
+        if not isinstance(error, BrokenPipeError) and not is_closed_on_windows:
+            raise
         # Python flushes standard output at exit and would report the error again, so redirect it to /dev/null.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         raise typer.Exit(exit_codes.BROKEN_PIPE) from None

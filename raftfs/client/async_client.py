@@ -12,16 +12,15 @@ from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.listing import iter_pages
-from raftfs.client.api.omissions import Omissions, OnUnreadable
+from raftfs.client.api.omissions import Omissions, OnUnreadable, deferring_local_errors
 from raftfs.client.api.transfer import OnError, TreeSummary
+from raftfs.client.api.tree_download import LocalTarget, download_tree
 from raftfs.client.http import encoding
 from raftfs.client.http.body import open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import names as local_names
-from raftfs.client.local import temporary_files
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
@@ -106,7 +105,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
         read, and InvalidRequest if it is modified during the upload.
         """
-        name = paths.normalize(remote)
+        name = paths.normalize_target(remote)
         if isinstance(local, (str, PathLike)):
             body = await asyncio.to_thread(open_local_body, local)
         else:
@@ -169,27 +168,26 @@ class AsyncClient(FileTransferMixin, Namespaces):
     ) -> TreeSummary:
         """Upload a local directory recursively to the directory ``remote``, which is created if necessary.
 
-        Existing files with the same names are replaced; other files are kept. Symbolic links are followed. The first
-        error stops the transfer and is raised; files that were already uploaded remain in the store.
+        Existing files with the same names are replaced; other files are kept. Symbolic links are followed. A local
+        file that cannot be read is left out, and its error is raised once all other files are uploaded. An error from
+        the cluster stops the transfer; files that were already uploaded remain in the store.
 
         - ``concurrency``: the number of files uploaded in parallel.
         - ``on_error``: a function called with the path and the error for each local file or directory that cannot be
-          read or cannot be stored in raftfs. The upload continues unless the function raises. Errors from the cluster
-          are always raised.
+          read or cannot be stored in raftfs. Such errors are then not raised, unless the function raises them.
 
         Raises the same errors as ``put``; NotADirectoryError; InvalidPath for a local name that is not valid in the
         store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
-        top = paths.normalize(remote)
+        top = paths.normalize_target(remote)
         tree = await asyncio.to_thread(transfer.scan_local_tree, Path(local), top)
-        for path, error in tree.rejected:
-            if on_error is None:
-                raise error
-            on_error(path, error)
-        with progress_reporter(progress, top) as report:
-            if top != paths.ROOT:
-                await self.mkdir(top, parents=True, exist_ok=True)
-            sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, on_error)
+        with deferring_local_errors(on_error) as report_error:
+            for path, error in tree.rejected:
+                report_error(path, error)
+            with progress_reporter(progress, top) as report:
+                if top != paths.ROOT:
+                    await self.mkdir(top, parents=True, exist_ok=True)
+                sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def get_tree(
@@ -206,54 +204,18 @@ class AsyncClient(FileTransferMixin, Namespaces):
     ) -> TreeSummary:
         """Download a directory recursively, at a single revision, into the local directory ``local``.
 
-        Local files with the same names are replaced; other files are kept. A file that was pruned from the history, or
-        has no intact replica, is left out. ``on_error`` is then called with its path and the error; without that, the
-        error is raised once all other files are downloaded. Any other error stops the transfer.
+        Local files with the same names are replaced; other files are kept. A file is left out if it was pruned from the
+        history, has no intact replica, cannot be written or replaced locally, or has a name that is invalid or collides
+        on the local file system, as ``a`` and ``A`` do on macOS and Windows. ``on_error`` is then called with its path
+        in the store and the error; without that, the first error is raised once all other files are downloaded. Any
+        other error, including a full local disk, stops the transfer.
 
-        Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
-        invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
+        Raises NotFound, NotADirectory, OSError, and InvalidPath for such a name.
         """
         local = remote_spellings.require_local_destination(local)
-        top, revision = paths.normalize(remote), await self._resolve_revision(revision, at)
-        entries: list[Entry] = []
-        omissions = Omissions(on_error)
-        with adding_hints_to_errors(not_a_directory="use get to download a file"):
-            async for listed in iter_pages(
-                self, top, recursive=True, consistency=consistency, revision=revision, skip_pruned=True
-            ):
-                for pruned in listed.pruned:
-                    if pruned.type == "file":
-                        omissions.add_pruned(pruned.path, listed.revision)
-                entries += listed.entries
-                revision = listed.revision
-        directories = [entry.path for entry in entries if entry.type == "directory"]
-        files = [entry for entry in entries if entry.type == "file"]
-
-        def to_local(path: str) -> Path:
-            return local_names.safe_local_path(local, paths.relative_to(path, top))
-
-        names = dict.fromkeys(paths.relative_to(entry.path, top) for entry in entries)
-        await asyncio.to_thread(local_names.check_name_collisions, local, names)
-        await asyncio.to_thread(transfer.create_directories, map(to_local, [top, *directories]))
-        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(to_local, [top, *directories]))
-        with progress_reporter(progress, top) as report:
-            sizes = {entry.path: entry.size for entry in files}
-            tally = Tally(report, sum(sizes.values()), len(sizes))
-            await self.fetch_files(
-                top,
-                sizes,
-                to_local,
-                tally,
-                concurrency,
-                revision=revision,
-                consistency=consistency,
-                omissions=omissions,
-            )
-        abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
-        await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
-        omissions.raise_unless_reported()
-        fetched = [size for path, size in sizes.items() if path not in omissions.errors]
-        return TreeSummary(len(fetched), len(directories) + 1, sum(fetched))
+        target = LocalTarget(local, paths.normalize(remote), Omissions(on_error))
+        revision = await self._resolve_revision(revision, at)
+        return await download_tree(self, target, progress, concurrency, consistency, revision)
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:

@@ -11,6 +11,7 @@ import calendar
 import os
 import re
 import stat
+import sys
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -33,6 +34,8 @@ OWNERSHIP: Final = (MODE, UID, GID)
 CHANGEABLE_WHILE_LOCKED: Final = frozenset({"s3:tags", "mc-attrs", "s3cmd-attrs", *TIMES, *OWNERSHIP})
 """The metadata of a locked version that may change: S3 allows tagging it, and rsync or cp set attributes last."""
 
+HAS_EXECUTABLE_BIT: Final = sys.platform != "win32"
+"""Whether local files have one. On Windows, Python makes it up from the file name's extension."""
 EXECUTABLE_MODE: Final = stat.S_IFREG | 0o755
 EXECUTABLE: Final = "00100755"
 """A special mode for a write: "make the file executable, but keep its other permissions". The second leading zero
@@ -136,7 +139,7 @@ def undo_inherited(desired: Mapping[str, str], current: Mapping[str, str]) -> di
 
 def metadata_for_mode(mode: int) -> dict[str, str]:
     """Return the metadata for uploading a local file with this mode. Only executable files get any."""
-    return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
+    return {MODE: EXECUTABLE} if HAS_EXECUTABLE_BIT and mode & stat.S_IXUSR else {}
 
 
 def metadata_for_stat(status: os.stat_result) -> dict[str, str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import os
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -90,6 +91,8 @@ _PR_GET_CHILD_SUBREAPER = 37
 def no_subreaper() -> Iterator[None]:
     """``lease run`` makes its process adopt orphans. In pytest's process, a later test would wait for a zombie."""
     yield
+    if sys.platform == "win32":
+        return
     is_subreaper = ctypes.c_int()
     ctypes.CDLL(None).prctl(_PR_GET_CHILD_SUBREAPER, ctypes.byref(is_subreaper), 0, 0, 0)
     assert not is_subreaper.value, "run `lease run` with the fixture `process`"

@@ -23,9 +23,7 @@ _directory_numbers = itertools.count(1)
 @contextmanager
 def _run_single_node(directory: Path) -> Iterator[str]:
     """Run a single-node cluster on an event loop thread in this process, and yield its URL."""
-    if (
-        sys.platform != "linux"
-    ):  # an emulated platform (tests/support/platform_emulation): the server needs its own, unemulated process
+    if sys.platform != "linux":  # Windows, or emulated macOS: the server needs a process of its own on Linux
         with LocalCluster(nodes=1, dir=directory) as cluster:
             yield cluster.node_urls["n1"]
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import threading
 import urllib.request
 from collections.abc import Iterator
@@ -26,7 +27,6 @@ from django.test import override_settings
 
 from raftfs import Client, limits
 from raftfs.django import Storage
-from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
 
 
@@ -44,9 +44,10 @@ def project(raftfs_client: Client) -> Iterator[None]:
             STATIC_URL="/static/", TIME_ZONE=None,
         )  # fmt: skip
         django.setup()
-    (block,) = code_blocks((ROOT / "docs/how-to/django.md").read_text(encoding="utf-8"))
+    manual = (ROOT / "docs/how-to/django.md").read_text(encoding="utf-8")
+    (block,) = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)
     names: dict[str, Any] = {}
-    exec(block.text, names)
+    exec(block, names)
     with override_settings(STORAGES=names["STORAGES"]):
         yield
 

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import http.client
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from signal import SIGKILL
 from typing import Any, TypeVar
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.host_resources import check_chunks
 from tests.support.http_requests import status_of
 
 WAIT_S_MAX = 240.0
@@ -71,6 +70,8 @@ def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S
 
 def verify_converged(cluster: LocalCluster) -> None:
     """Wait until all nodes have caught up, then assert that each disk holds every referenced chunk intact."""
+    from tests.support.host_resources import check_chunks  # imports the server, which the tests on Windows cannot
+
     wait_caught_up(cluster)
     numbers = {node: check_chunks(cluster.data_dir(node)) for node in cluster.nodes}
     print(f"settled: equal state hash everywhere, chunks on disk {numbers}")
@@ -124,7 +125,7 @@ def kill_all(cluster: LocalCluster) -> None:
     """Send SIGKILL to all nodes at once, so that none sees another die first."""
     processes = [process for node in cluster.nodes if (process := cluster.process(node))]
     for process in processes:
-        process.send(SIGKILL)
+        process.send(signal.SIGKILL)
     for process in processes:
         assert process.wait_gone(10)
 

@@ -70,16 +70,21 @@ async def _list_not_replicated(client: AsyncClient) -> list[str]:
     """Describe what a standby lacks. Much of it is left out by choice, so it must not fail the diagnosis."""
     import asyncio
 
-    from raftfs.follow import list_left_out, read_status
+    from raftfs.client.http.request import Request
+    from raftfs.models.replication import FollowStatus
 
     try:
         async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
-            status = await read_status(client)
+            status = await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
     except (RaftfsError, TimeoutError):
         return []  # the diagnosis makes the same request, and reports its failure
     if status.marker is None or status.marker.is_promoted:
         return []
     skipped = [f"{plural(one.files, 'file')} ({one.path}): {one.reason}" for one in status.failures or ()]
+    try:
+        from raftfs.follow import list_left_out
+    except ImportError:  # only the client is installed
+        return [*skipped, "possibly versions and settings; to list them, run this with the package raftfs on Linux"]
     return skipped + list_left_out(status).lines()
 
 

@@ -88,10 +88,12 @@ def diff(
 def _parse_diff_operands(old: str, new: str | None) -> tuple[SyncSide, SyncSide]:
     words = [old] if new is None else [old, new]
     in_store = [word for word in words if parse_location(word) is not None] or words
+    found = []
     for word in words:
-        if word not in in_store:
-            local_paths.require_source(word, local_paths.CONNECTIONS_ADVICE)
-    found = [SyncSide(path=to_store_path(word)) if word in in_store else SyncSide(Path(word)) for word in words]
+        if word in in_store:
+            found.append(SyncSide(path=to_store_path(word)))
+        else:
+            found.append(SyncSide(Path(local_paths.parse_source(word, local_paths.CONNECTIONS_ADVICE))))
     return found[0], found[-1]
 
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 import typer
 
 from raftfs import limits
-from raftfs.disk import remote_spellings
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli import selection
@@ -122,7 +121,8 @@ def sync(
 
     `raftfs sync photos raftfs:/photos` uploads a directory, and `raftfs sync raftfs:/photos photos` downloads it.
     Specify another cluster by its connection or URL: `raftfs sync prod:/a http://10.0.0.9:7400:/a`. To resume after an
-    interruption, run the command again. --delete deletes nothing if part of SRC could not be read.
+    interruption, run the command again. A file that cannot be read or replaced is reported and skipped, and --delete
+    then deletes nothing.
 
     A file that differs is overwritten even if it is newer in DST, and a warning lists such files. To merge several
     directories into one, use --update, which keeps the newer version of each file.
@@ -267,7 +267,7 @@ def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
             patterns.append(pattern if name == "--exclude" or pattern[:2] in ("+ ", "- ") else f"+ {pattern}")
         elif name == "--exclude-from":
             file = value if equals else next(remaining)
-            data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+            data = sys.stdin.buffer.read() if file == "-" else Path(local_paths.parse_source(file)).read_bytes()
             patterns += parse_pattern_file(data, "standard input" if file == "-" else file)
     return patterns
 
@@ -279,9 +279,8 @@ def parse_sync_side(word: str, *, is_written: bool = False) -> SyncSide:
     if found := _URL_AND_PATH.fullmatch(word):
         return SyncSide(path=found[2], url=found[1])
     if is_written:
-        return SyncSide(remote_spellings.require_local(word, local_paths.CONNECTIONS_ADVICE))
-    local_paths.require_source(word, local_paths.CONNECTIONS_ADVICE)
-    return SyncSide(Path(word))
+        return SyncSide(local_paths.parse_destination(word, local_paths.CONNECTIONS_ADVICE))
+    return SyncSide(Path(local_paths.parse_source(word, local_paths.CONNECTIONS_ADVICE)))
 
 
 async def _sync_one_way(

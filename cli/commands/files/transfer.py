@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import sys
 from dataclasses import dataclass, field
@@ -12,8 +13,17 @@ from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from raftfs import limits, paths
-from raftfs.disk import remote_spellings
-from raftfs.errors import Forbidden, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
+from raftfs.disk import windows_paths
+from raftfs.errors import (
+    Forbidden,
+    InvalidPath,
+    InvalidRequest,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RaftfsError,
+)
 from raftfs.revisions import FileRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, local_paths, store_paths, targets
@@ -63,16 +73,16 @@ def put(
     `put a b /` uploads both files. As with cp, SRC is placed inside DST if DST is a directory or ends with a slash;
     otherwise it is stored as DST. Missing parent directories are created. DST defaults to /.
 
-    With -r, files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
+    Files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
     """
     sources, target = targets.split_sources_and_target(arguments, "/")
     if stored := next((source for source in sources if parse_location(source) and not os.path.lexists(source)), None):
         raise InvalidRequest(
             f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
         )
-    for source in sources:
-        local_paths.require_source(source, local_paths.CONNECTIONS_ADVICE)
-    sources = targets.expand_local_globs(sources)
+    sources = local_paths.parse_sources(sources, local_paths.CONNECTIONS_ADVICE)
+    if windows_paths.has_wildcards(target) and not target.startswith("/") and parse_location(target) is None:
+        raise InvalidRequest(f"{target} would be the destination in the store: add a destination directory, such as /")
     target = store_paths.to_store_path(target)
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
     options = {key: value for key, value in options.items() if value is not None and value is not False}
@@ -86,7 +96,7 @@ def put(
 
 
 class IncompleteTransfer(RaftfsError):
-    """Raised at the end of ``put -r`` or ``sync`` if some files were skipped."""
+    """Raised at the end of ``put`` or ``sync`` if some files were skipped."""
 
     code = "not_all_sent"
     title = "Some files could not be transferred"
@@ -122,17 +132,16 @@ class _PutCommand:
     skipped: SkippedFileReporter = field(default_factory=SkippedFileReporter)
 
     async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
-        """Validate all sources, upload them, and return the resulting entries. With ``-r``, unreadable files and files
-        with invalid names are added to ``skipped``."""
+        """Validate all sources, upload them, and return the resulting entries. Unreadable files and files with
+        invalid names are added to ``skipped``."""
         from raftfs.client.api.transfer import for_each, is_local_file_error
 
         into = targets.target_must_be_directory(self.sources, self.target)
         if not into:
             into = self.sources != [targets.STDIO] and await is_store_directory(client, self.target)
         plan = targets.plan_uploads(
-            self.sources, self.target, into=into, recursive=self.recursive,
-            on_error=self.skipped.add if self.recursive else None,
-        )  # fmt: skip
+            self.sources, self.target, into=into, recursive=self.recursive, on_error=self.skipped.add
+        )
         if self.options and any(upload.is_directory for upload in plan):
             raise InvalidRequest("--if-absent, --if-match and --content-type apply only to files, not to directories")
         if targets.target_looks_like_source(self.sources, self.target):
@@ -146,7 +155,7 @@ class _PutCommand:
             try:
                 results[upload] = await self._send(client, upload)
             except Exception as error:
-                if not self.recursive or len(self.sources) == 1 or not is_local_file_error(error):
+                if len(self.sources) == 1 or not is_local_file_error(error):
                     raise
                 self.skipped.add(upload.source, error)
 
@@ -191,7 +200,7 @@ def append(
 
     The file and its parent directories are created if they do not exist.
     """
-    local_paths.require_source(source)
+    source = local_paths.parse_source(source)
     with contextlib.ExitStack() as stack:
         data = _unbuffered_stdin() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
 
@@ -222,7 +231,8 @@ def get(
     """Download files from the store. If DST is -, write them to standard output.
 
     As with cp, SRC is placed inside DST if DST is a directory or ends with a slash; otherwise it is saved as DST.
-    Missing parent directories are created. DST defaults to the current directory.
+    Missing parent directories are created. DST defaults to the current directory. Local files that cannot be written
+    or replaced are reported and skipped, and all other files are downloaded.
 
     A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
@@ -240,7 +250,7 @@ def get(
             raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
         _download_to_stdout(sources, quiet)
         return
-    destination = remote_spellings.require_local(target, local_paths.CONNECTIONS_ADVICE)
+    destination = local_paths.parse_destination(target, local_paths.CONNECTIONS_ADVICE)
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
         options = connection.read_option_kwargs()
@@ -250,12 +260,20 @@ def get(
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
-        files = [targets.resolve_local_target(source, destination, into=into) for source in found]
-        targets.reject_duplicate_targets(files)
-        return [
-            await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions)
-            for entry, local in zip(entries, files, strict=True)
-        ]
+        plan = []
+        for source, entry in zip(found, entries, strict=True):
+            try:
+                plan.append((entry, targets.resolve_local_target(source, destination, into=into)))
+            except InvalidPath as error:
+                if len(found) == 1:
+                    raise
+                omissions.add(entry.path, error)
+        targets.reject_duplicate_targets(local for _, local in plan)
+        fetched = []
+        for entry, local in plan:
+            with omissions.if_download_fails(entry.path) if len(found) > 1 else contextlib.nullcontext():
+                fetched.append(await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions))
+        return fetched
 
     with reporting_omissions() as omissions:
         with open_progress_meter("fetched", quiet=quiet) as meter:
@@ -295,6 +313,8 @@ async def _download_file_or_tree(
         )
         counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
         return {"path": entry.path, "local": str(local), "type": "directory", **counts}
+    if local.is_dir():  # ``get`` would put the file inside it
+        raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), str(local))
     local.parent.mkdir(parents=True, exist_ok=True)
     size = await client.get(entry.path, local, progress=report, **options)
     return {"path": entry.path, "local": str(local), "type": "file", "size": size}

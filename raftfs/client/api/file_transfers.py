@@ -211,7 +211,7 @@ class FileTransferMixin(StoreCalls):
         - ``together``: fetch small files in batches, from a paged export of everything below ``top``. If most files are
           needed, this is faster than one request per file.
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
-        - ``omissions``: receives the files that the store cannot provide. Without it, the first one raises its error.
+        - ``omissions``: receives the files that cannot be read or written. Without it, the first one raises its error.
         """
         times = changed_ns or {}
         remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
@@ -222,7 +222,7 @@ class FileTransferMixin(StoreCalls):
                 remaining.discard(path)
 
         async def fetch(path: str) -> None:
-            with nullcontext() if omissions is None else omissions.if_unreadable(path):
+            with nullcontext() if omissions is None else omissions.if_download_fails(path):
                 await self._download_file(path, place(path), query, tally, None, times.get(path), may_replace)
 
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]

@@ -281,7 +281,7 @@ class FileOperationsMixin(ListingMixin):
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
         checksum: bool, timeout: float | None, object_lock: ObjectLockRequest | None = None, *, public: bool = False,
     ) -> Entry:  # fmt: skip
-        target = encoding.file_url_path(path)
+        target = encoding.file_url_path(paths.normalize_target(path))
         body = await open_body(data)
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         query |= encoding.object_lock_query_params(object_lock)
@@ -351,6 +351,7 @@ class FileOperationsMixin(ListingMixin):
         Raises AlreadyExists if the path exists (with ``exist_ok``, only if it is a file), NotFound if the parent
         directory does not exist, NotADirectory.
         """
+        path = paths.normalize_target(path)
         request = Request(
             "PUT", encoding.directory_url_path(path), query=encoding.flag_query_params(parents=parents),
             headers=encoding.condition_headers(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
@@ -453,7 +454,8 @@ class FileOperationsMixin(ListingMixin):
         self, route: str, source: StorePath, target: StorePath, options: dict[str, Any], lease: HeldLease | None,
         timeout: float | None,
     ) -> Entry:  # fmt: skip
-        move = build_model(CopyRequest, source=paths.normalize(source), target=paths.normalize(target), **options)
+        target = paths.normalize_target(target)
+        move = build_model(CopyRequest, source=paths.normalize(source), target=target, **options)
         headers = encoding.condition_headers(None, lease=lease)
         with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT

@@ -178,7 +178,9 @@ class Transaction:
     def _add_operation(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
         self._require_open()
         for name in fields.keys() & {"path", "source", "target"}:
-            fields[name] = paths.normalize(cast("str", fields[name]))
+            is_created = name != "source" and "parents" in fields
+            normalize = paths.normalize_target if is_created else paths.normalize
+            fields[name] = normalize(cast("str", fields[name]))
         self.operations.append(build_model(kind, *args, **fields))
 
     def append(

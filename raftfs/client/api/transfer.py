@@ -1,7 +1,7 @@
 """Helpers for transferring files and directory trees between this machine and the store.
 
-A tree is downloaded at one revision. Small files are batched. A file that is large, not regular or unreadable is
-transferred individually, which also raises any error specific to that file.
+A tree is downloaded at one revision. Small files are batched. A file that is large, not regular or inaccessible
+is transferred individually, which also raises any error specific to that file.
 """
 
 from __future__ import annotations
@@ -87,8 +87,8 @@ class SyncSummary:
     removed: list[str]
     """Files and directories that existed only in the target and were deleted."""
     kept: list[str]
-    """Files and directories that exist only in the target but were not deleted, because the source is empty or could
-    not be read completely."""
+    """Files and directories that exist only in the target but were not deleted, because the source is empty or some
+    files could not be transferred."""
     unchanged: int
     """The number of files that were identical on both sides."""
     size: int
@@ -194,11 +194,6 @@ CONDITION_ERRORS: Final = (PreconditionFailed, AlreadyExists, Conflict, IsADirec
 def is_local_file_error(error: Exception) -> bool:
     """Return True if an upload failed because the local file is unreadable or was modified."""
     return isinstance(error, LocalFileModified) or (isinstance(error, OSError) and not isinstance(error, RaftfsError))
-
-
-def create_directories(directories: Iterable[Path]) -> None:
-    for directory in directories:
-        directory.mkdir(parents=True, exist_ok=True)
 
 
 async def save_download_to_path(
@@ -342,22 +337,22 @@ def write_small_files(
     """Write the files whose contents are inline in ``entries``, and return the path and size of each written file.
 
     ``changed_ns``: the modification times, by store path. Targets that are pipes, devices or other special files are
-    skipped, because writing to them may block. Raises OSError and the errors of ``local_path``.
+    skipped, because writing to them may block. So are files that cannot be written.
     """
     saved = []
     for entry in entries:
         local = local_path(entry.path)
-        with suppress(FileNotFoundError):
-            if not stat_flags.S_ISREG(os.stat(local).st_mode):
-                continue
+        if os.path.exists(local) and not os.path.isfile(local):
+            continue
         data = entry.data or b""
         time_ns = changed_ns.get(entry.path)
-        with DownloadTargetOpener(
+        opener = DownloadTargetOpener(
             local, is_executable=is_executable(entry.metadata), changed_ns=time_ns, may_replace=may_replace
-        ) as opener:
+        )
+        with suppress(OSError), opener:
             target = opener.open_target()
             with target.file:
                 _write_all(target.file, [data])
             target.finish()
-        saved.append((entry.path, len(data)))
+            saved.append((entry.path, len(data)))
     return saved

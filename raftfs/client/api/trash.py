@@ -80,7 +80,7 @@ class Trash(Namespace[C]):
         body = build_model(
             UndeleteRequest,
             source=paths.normalize(path),
-            target=None if target is None else paths.normalize(target),
+            target=None if target is None else paths.normalize_target(target),
             revision=await self._client._resolve_revision(revision, at, timeout),
             replace=replace,
             parents=parents,

@@ -4,7 +4,8 @@ Some paths name a file descriptor of this process: /dev/stdin, /dev/stdout, or /
 descriptor is used directly: reopening the path would fail for a socket, and truncate the file in ``>> log``.
 
 A completed download replaces a regular file atomically and preserves its permissions. A file that a rename cannot
-replace, such as a mount point, is overwritten at the end instead. Pipes and devices receive data as it arrives.
+replace, such as a mount point, is overwritten at the end instead, except on Windows. Pipes and devices receive data as
+it arrives.
 """
 
 from __future__ import annotations
@@ -65,11 +66,18 @@ class DownloadTarget:
         try:
             os.replace(self.temporary, self.target)
         except OSError as error:
-            if error.errno not in _CANNOT_RENAME_ERRNOS or not self.target.is_file():
-                raise
+            if not _may_overwrite_after(error) or not self.target.is_file():
+                raise self._replacement_error(error) from None
             with self.temporary.open("rb") as new, open_existing_unbuffered(str(self.target), "wb") as old:
                 shutil.copyfileobj(new, old, CLIENT_BLOCK_BYTES)
             self.temporary.unlink()
+
+    def _replacement_error(self, error: OSError) -> OSError:
+        """Return the error of the rename with the name of the target, instead of the temporary file's."""
+        reason = error.strerror
+        if sys.platform == "win32" and isinstance(error, PermissionError):
+            reason = "cannot be replaced: it is open in another program, or write-protected"
+        return OSError(error.errno, reason, str(self.target))
 
     def discard(self) -> None:
         """Close and delete the unfinished file. A regular file at the target is left unchanged."""
@@ -143,12 +151,17 @@ def open_download_target(local: Path, mode: int = 0o666) -> DownloadTarget:
     try:
         download = _create_temporary_target(target, target.parent, 0o600)
     except OSError as error:
-        if error.errno not in _CANNOT_RENAME_ERRNOS:
+        if not _may_overwrite_after(error):
             raise
         os.close(os.open(target, os.O_WRONLY))  # fail before the download if overwriting is impossible as well
         return _create_temporary_target(target, Path(tempfile.gettempdir()), 0o600)
     copy_permissions(download.file.fileno(), target, old)
     return replace(download, mode=None)
+
+
+def _may_overwrite_after(error: OSError) -> bool:
+    """On Windows, the same errors mean that a program has the file open. It would read a mixture of two versions."""
+    return sys.platform != "win32" and error.errno in _CANNOT_RENAME_ERRNOS
 
 
 def _create_temporary_target(target: Path, directory: Path, mode: int) -> DownloadTarget:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from raftfs.disk import text_files
+from raftfs.disk import text_files, windows_paths
 from raftfs.errors import InvalidRequest
 
 
@@ -37,7 +38,7 @@ class ExcludeRules:
 
     def excludes_local_path(self, path: Path, top: Path) -> bool:
         """Like ``excludes``, for a local path below ``top``. A symbolic link to a directory counts as a directory."""
-        return self.excludes(path.relative_to(top).as_posix(), is_directory=path.is_dir())
+        return self.excludes(path.relative_to(top).as_posix(), is_directory=os.path.isdir(path))
 
     def find_excluded(self, entries: Mapping[str, bool]) -> set[str]:
         """Return the excluded paths and their descendants. ``entries`` maps each path to True for a directory."""
@@ -80,6 +81,7 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
     """Return the regular expression for a pattern, and whether a match excludes the path. The expression expects paths
     to start with a slash, and directory paths to end with one."""
     sign, glob = (pattern[0], pattern[2:]) if pattern[:2] in ("+ ", "- ") else ("-", pattern)
+    glob = windows_paths.to_rsync_pattern(glob)
     if not glob.strip("/"):
         raise InvalidRequest(f"the pattern {pattern!r} cannot match any name", outcome="not_applied")
     if not re.search(r"[*?\[]", glob):
@@ -92,8 +94,9 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
         glob, end = glob[:-4], "/.*"
     else:
         glob, end = glob.removesuffix("/"), "/" if glob.endswith("/") else "/?"
+    flags = re.DOTALL | re.IGNORECASE if windows_paths.IGNORES_CASE else re.DOTALL
     try:
-        return re.compile(f"{start}{_GLOB_TOKEN.sub(_glob_token_to_regex, glob)}(?<!/){end}", re.DOTALL), sign == "-"
+        return re.compile(f"{start}{_GLOB_TOKEN.sub(_glob_token_to_regex, glob)}(?<!/){end}", flags), sign == "-"
     except re.error as error:
         raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
 

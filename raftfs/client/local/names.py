@@ -3,34 +3,22 @@ names as the same file, as macOS and Windows usually do for ``README`` and ``rea
 
 from __future__ import annotations
 
-import re
-import sys
 import tempfile
 import unicodedata
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
 
 from raftfs import paths
+from raftfs.disk import windows_paths
 from raftfs.errors import InvalidPath
-
-_INVALID_ON_WINDOWS: Final = re.compile(
-    r'[\x00-\x1f<>:"\\|?*]|[. ]$|^(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[0-9\xb9\xb2\xb3]) *(\.|$)', re.IGNORECASE
-)
-"""Matches what Windows forbids or reinterprets: reserved characters, a trailing dot or space, and device names."""
 
 
 def safe_local_path(top: Path, relative: str) -> Path:
     """Return the local path below ``top`` for a relative path in the store. Raises InvalidPath if the path would escape
     from ``top`` or would be misinterpreted on Windows."""
     names = paths.components(paths.normalize(relative))
-    if sys.platform == "win32":
-        for name in names:
-            if _INVALID_ON_WINDOWS.search(name):
-                raise InvalidPath(
-                    f"{name!r} is not a valid file name on Windows: rename it in the store, or download it under "
-                    "a different name"
-                )
+    for name in names:
+        windows_paths.require_valid_name(name)
     return top.joinpath(*names)
 
 
@@ -45,18 +33,20 @@ def casefold_name(name: str) -> str:
     return unicodedata.normalize("NFD", unicodedata.normalize("NFD", name).casefold())
 
 
-def check_name_collisions(top: Path, names: Iterable[str]) -> None:
-    """Raise InvalidPath unless all these relative paths can coexist below ``top``. Blocks briefly. Raises OSError."""
+def find_name_collisions(top: Path, names: Iterable[str]) -> dict[str, InvalidPath]:
+    """Return an error for each of these relative paths that would share a file below ``top`` with another one. Blocks
+    briefly. Raises OSError."""
     seen: dict[str, str] = {}
+    collisions = {}
     for name in names:
-        if sys.platform == "win32":
-            safe_local_path(top, name)
-        other = seen.setdefault(casefold_name(name), name)
-        if other != name and _file_system_conflates_names(top, other, name):
-            raise InvalidPath(
-                f"{other!r} and {name!r} would be the same file in {top}: rename one of them in the store, or "
-                "download them into different directories"
-            )
+        first = seen.setdefault(casefold_name(name), name)
+        if first != name and _file_system_conflates_names(top, first, name):
+            for one, other in ((first, name), (name, first)):
+                collisions[one] = InvalidPath(
+                    f"{one!r} and {other!r} would be the same file in {top}: rename one of them in the store, or "
+                    "download them into different directories"
+                )
+    return collisions
 
 
 def _file_system_conflates_names(top: Path, *names: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import sys
@@ -30,7 +31,7 @@ def internal_exclude_patterns(top: Path) -> list[str]:
     with suppress(RuntimeError, ValueError):  # there is no state directory, or it is outside ``top``
         state = Path(os.path.realpath(portability.state_directory() / "raftfs")).relative_to(os.path.realpath(top))
         if state.parts:
-            patterns.append("/" + re.sub(r"[*?\[\\]", r"\\\g<0>", state.as_posix()) + "/***")
+            patterns.append("/" + glob.escape(state.as_posix()).replace("\\", r"\\") + "/***")
     return patterns
 
 

@@ -3,8 +3,8 @@
 Files are compared by content: the store knows the digest of each chunk, and local files are hashed with the same chunk
 boundaries. No state is needed between runs, and an interrupted run can be repeated.
 
-Extra files in the target are deleted last, and only if the whole source was readable. They are listed before the
-transfer starts, and are not deleted if they have changed since.
+Extra files in the target are deleted last, and only if every file could be transferred. They are listed before
+the transfer starts, and are not deleted if they have changed since.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import asyncio
 import os
 import stat as stat_flags
 import sys
-from collections.abc import Callable, Collection, Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,19 +24,25 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
-from raftfs.client.api.omissions import Omissions
+from raftfs.client.api.omissions import Omissions, deferring_local_errors
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
+from raftfs.client.api.tree_download import LocalTarget
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks, temporary_files
-from raftfs.client.local.files import MayReplace
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, LocalUpdateGuard, unchanged_condition
-from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat, read_attributes
+from raftfs.disk.file_attributes import (
+    HAS_EXECUTABLE_BIT,
+    execution_changes,
+    is_executable,
+    metadata_for_stat,
+    read_attributes,
+)
 from raftfs.errors import (
     Conflict,
     DirectoryNotEmpty,
@@ -147,7 +153,7 @@ class OneWaySyncPlan:
         if not delete:
             return self.summary(sizes, ())
         if not is_readable:
-            return self.summary(sizes, (), self.extra)
+            return self.summary(sizes, self.type_conflicts, self.extra)
         return self.summary(sizes, self.type_conflicts + self.extra)
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], spared: Iterable[str] = ()) -> SyncSummary:
@@ -259,13 +265,18 @@ def entry_mtime_ns(entry: TreeEntry) -> int:
 async def sync_to_store(
     client: FileTransferMixin, local: Path, top: str, options: SyncOptions, on_error: OnError | None
 ) -> SyncSummary:
+    with deferring_local_errors(on_error) as report_error:
+        return await _sync_to_store(client, local, top, options, report_error)
+
+
+async def _sync_to_store(
+    client: FileTransferMixin, local: Path, top: str, options: SyncOptions, on_error: OnError
+) -> SyncSummary:
     unread: list[Path] = []
 
     def handle_error(path: Path, error: Exception) -> None:
         if isinstance(error, OSError) and not isinstance(error, RaftfsError):
             unread.append(path)
-        if on_error is None:
-            raise error
         on_error(path, error)
 
     excluded = options.excluded.with_priority_patterns(
@@ -284,6 +295,11 @@ async def sync_to_store(
     source |= dict.fromkeys(files, False)
     hidden = excluded.find_excluded(target)
     plan = plan_from_path_differences(source, target, skipped, hidden)
+    for path in [files[name][0] for name in plan.type_conflicts if name in files]:
+        try:
+            path.open("rb").close()  # a directory must not be deleted for a file that cannot take its place
+        except OSError as error:
+            handle_error(path, error)
     modes, same_bytes = await _compare_local_files(plan, files, stored, options)
     plan.validate(
         options, dict.fromkeys(skipped, False) | source, visible_file_paths(stored, hidden), is_readable=not unread
@@ -366,7 +382,9 @@ async def _compare_local_files(
                     is_file and entry.size == size and await asyncio.to_thread(file_matches_chunks, path, entry.chunks)
                 )
                 is_newer = not is_same and entry_mtime_ns(entry) > found.st_mtime_ns
-                changes = execution_changes(entry.metadata, executable=executable) if is_file else {}
+                changes = execution_changes(entry.metadata, executable=executable)
+                if not is_file or not HAS_EXECUTABLE_BIT:
+                    changes = {}
                 if changes and (is_same or not executable):
                     modes[name] = changes
                 if changes and is_same:
@@ -421,74 +439,75 @@ async def sync_from_store(
     client: FileTransferMixin, top: str, local: Path, options: SyncOptions, omissions: Omissions
 ) -> SyncSummary:
     excluded = options.excluded.with_priority_patterns(temporary_files.internal_exclude_patterns(local))
-    stored, revision = await list_remote_tree(
+    listed, revision = await list_remote_tree(
         client, top, revision=options.revision, excluded=excluded, omissions=omissions
     )
-    extra: dict[str, _LocalOnlyEntry] = {}
-    hidden: set[str] = set()
+    is_source_readable = not omissions.errors
+    target = LocalTarget(local, top, omissions)
+    scan = _LocalScan()
     if options.delete:
-        extra, hidden = await asyncio.to_thread(_find_local_only_entries, local, stored, excluded)
-
-    def to_local(path: str) -> Path:
-        return local_names.safe_local_path(local, paths.relative_to(path, top))
-
-    stats = await asyncio.to_thread(_stat_local_entries, stored, to_local)
-    target = {name: stat_flags.S_ISDIR(found.st_mode) for name, found in stats.items()}
-    plan = plan_from_path_differences(is_directory_by_path(stored), target, hidden=hidden)
-    plan.extra = [*extra]
+        scan = await asyncio.to_thread(_find_local_only_entries, local, listed, excluded)
+    for name, error in scan.unreadable.items():
+        target.omit(name, error)
+    stats = await _stat_local_entries(target, listed, dry_run=options.dry_run)
+    stored = {name: entry for name, entry in listed.items() if not target.is_omitted(name)}
+    existing = {name: stat_flags.S_ISDIR(found.st_mode) for name, found in stats.items()}
+    plan = plan_from_path_differences(is_directory_by_path(stored), existing, hidden=scan.hidden)
+    plan.extra = [*scan.extra]
     files = {name: entry for name, entry in stored.items() if entry.type == "file"}
 
     async def compare(name: str) -> None:
         found, entry = stats.get(name), files[name]
-        is_same = found is not None and stat_flags.S_ISREG(found.st_mode) and found.st_size == entry.size
-        is_same = is_same and await asyncio.to_thread(file_matches_chunks, to_local(entry.path), entry.chunks)
-        is_newer = found is not None and found.st_mtime_ns > entry_mtime_ns(entry)
-        plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
+        with omissions.if_download_fails(entry.path):
+            is_same = found is not None and stat_flags.S_ISREG(found.st_mode) and found.st_size == entry.size
+            is_same = is_same and await asyncio.to_thread(file_matches_chunks, target.path_of(name), entry.chunks)
+            is_newer = found is not None and found.st_mtime_ns > entry_mtime_ns(entry)
+            plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
 
     await transfer.for_each(files, compare, options.concurrency)
     linked = await asyncio.to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
     unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
-    local_files = [name for name in target if not target[name]] + [name for name in extra if extra[name].fingerprint]
-    plan.validate(options, is_directory_by_path(stored), local_files, is_readable=not omissions.errors)
+    local_files = [name for name in existing if not existing[name]]
+    local_files += [name for name, entry in scan.extra.items() if entry.fingerprint]
+    plan.validate(options, is_directory_by_path(listed), local_files, is_readable=is_source_readable)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not omissions.errors)
-    await asyncio.to_thread(local_names.check_name_collisions, local, stored)
-    for name in (*plan.type_conflicts, *unlinked):
-        await asyncio.to_thread(_delete_before_replacement, to_local(stored[name].path))
+    await target.try_each(plan.type_conflicts + unlinked, lambda name: _delete_before_replacement(target.path_of(name)))
+    replaced = [name for name in plan.type_conflicts if not target.is_omitted(name)]
     linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
-    dirs = [local, *(to_local(one.path) for name, one in stored.items() if name not in files and name not in linked)]
-    await asyncio.to_thread(transfer.create_directories, dirs)
-    abandoned = await asyncio.to_thread(temporary_files.find_abandoned, dirs)
-    needed = {name: files[name] for name in sizes}
-    together = 2 * len(sizes) > len(files)
-    for name in await _download_files(
-        client, top, needed, stats, to_local, options, revision, omissions, together=together
-    ):
+    await target.create_directories([name for name in stored if name not in files and name not in linked])
+    needed = {name: files[name] for name in sizes if not target.is_omitted(name)}
+    together = 2 * len(needed) > len(files)
+    for name in await _download_files(client, target, needed, stats, options, revision, together=together):
         plan.newer.append(name)
         del sizes[name], files[name]
-    for path in omissions.errors:
-        files.pop(paths.relative_to(path, top), None)
-        sizes.pop(paths.relative_to(path, top), None)
-    executables = [one.path for name, one in files.items() if is_executable(one.metadata) and name not in linked]
-    await asyncio.to_thread(_make_executable, map(to_local, executables))
-    abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in stored]
-    await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
+    sizes = {name: size for name, size in sizes.items() if not target.is_omitted(name)}
+    executables = [name for name, entry in files.items() if is_executable(entry.metadata) and name not in linked]
+    await target.try_each(executables, lambda name: _make_executable(target.path_of(name)))
+    await target.remove_abandoned_downloads(listed)
     if omissions.errors:  # an extra file may be the only copy of one that was left out
-        return plan.summary(sizes, plan.type_conflicts, extra)
-    removed = await asyncio.to_thread(_remove_unchanged_local_entries, extra)
-    return plan.summary(sizes, plan.type_conflicts + removed)
+        return plan.summary(sizes, replaced, scan.extra)
+    removed = await target.try_each(reversed(scan.extra), lambda name: scan.extra[name].remove_if_unchanged())
+    return plan.summary(sizes, replaced + [name for name, is_removed in removed.items() if is_removed])
 
 
-def _stat_local_entries(stored: RemoteEntries, to_local: Callable[[str], Path]) -> dict[str, os.stat_result]:
-    """Return the state of the stored entries that exist locally. Raises InvalidRequest for a special file, OSError."""
-    stats = {}
-    for name, entry in stored.items():
-        with suppress(FileNotFoundError, NotADirectoryError):
-            stats[name] = found = os.stat(to_local(entry.path))
-            if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
-                raise InvalidRequest(f"{to_local(entry.path)} is neither a file nor a directory")
-    return stats
+async def _stat_local_entries(target: LocalTarget, names: Iterable[str], *, dry_run: bool) -> dict[str, os.stat_result]:
+    """Return the state of the entries that exist locally, and omit those that cannot be synced."""
+
+    def stat(name: str) -> os.stat_result | None:
+        try:
+            found = os.stat(target.path_of(name))
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
+            raise InvalidRequest(f"{target.path_of(name)} is neither a file nor a directory")
+        return found
+
+    stats = await target.try_each(names, stat)
+    if not dry_run:  # the check creates a temporary directory
+        await target.omit_colliding_names(stats)
+    return {name: found for name, found in stats.items() if found is not None and not target.is_omitted(name)}
 
 
 def _plan_symlink_replacement(
@@ -511,77 +530,48 @@ def _plan_symlink_replacement(
 
 async def _download_files(
     client: FileTransferMixin,
-    top: str,
+    target: LocalTarget,
     files: RemoteEntries,
     compared: Mapping[str, os.stat_result],
-    to_local: Callable[[str], Path],
     options: SyncOptions,
     revision: StoreRevision,
-    omissions: Omissions,
     *,
     together: bool,
 ) -> list[str]:
-    """Download files. Return those that ``update`` has skipped, because they were written since the comparison."""
-    guard = LocalUpdateGuard({to_local(files[name].path): compared[name] for name in files.keys() & compared.keys()})
+    """Download the large files one at a time, each in concurrent chunks, and then all other files. Return those that
+    ``update`` has skipped, because they were written since the comparison."""
+    guard = LocalUpdateGuard({target.path_of(name): compared[name] for name in files.keys() & compared.keys()})
     may_replace = guard.may_replace if options.update else None
-    with progress_reporter(options.progress, top) as report:
-        tally = Tally(report, sum(entry.size for entry in files.values()), len(files))
-        await _fetch_files(
-            client,
-            top,
-            files,
-            to_local,
+    sizes = {entry.path: entry.size for entry in files.values()}
+    times = {entry.path: entry_mtime_ns(entry) for entry in files.values()}
+    with progress_reporter(options.progress, target.top) as report:
+        tally = Tally(report, sum(sizes.values()), len(files))
+        for name, entry in files.items():
+            if sys.platform != "win32" and entry.size >= limits.CLIENT_COMPARED_BYTES_MIN:
+                from raftfs.client.synchronization import delta_download  # Windows cannot replace a file that is open
+
+                on_bytes = tally.progress_callback_for_file(entry.path)
+                with target.omissions.if_download_fails(entry.path):
+                    if await delta_download.download_delta(
+                        client, entry, target.path_of(name), revision, on_bytes, times[entry.path], may_replace
+                    ):
+                        tally.add(entry.path, 0, 1)
+                        del sizes[entry.path]
+                if target.is_omitted(name):
+                    del sizes[entry.path]
+        await client.fetch_files(
+            target.top,
+            sizes,
+            target.path_for_stored,
             tally,
             options.concurrency,
-            revision,
-            omissions,
-            may_replace,
+            revision=revision,
             together=together,
+            changed_ns=times,
+            omissions=target.omissions,
+            may_replace=may_replace,
         )
-    return [name for name, entry in files.items() if guard.changed and to_local(entry.path) in guard.changed]
-
-
-async def _fetch_files(
-    client: FileTransferMixin,
-    top: str,
-    files: RemoteEntries,
-    to_local: Callable[[str], Path],
-    tally: Tally,
-    concurrency: int,
-    revision: StoreRevision,
-    omissions: Omissions,
-    may_replace: MayReplace | None,
-    *,
-    together: bool,
-) -> None:
-    """Download the large files one at a time, each in concurrent chunks, and then all other files."""
-    sizes = {entry.path: entry.size for entry in files.values()}
-    for entry in files.values():
-        if sys.platform != "win32" and entry.size >= limits.CLIENT_COMPARED_BYTES_MIN:
-            from raftfs.client.synchronization import delta_download  # Windows cannot replace a file that is open
-
-            report = tally.progress_callback_for_file(entry.path)
-            with omissions.if_unreadable(entry.path):
-                if await delta_download.download_delta(
-                    client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry), may_replace
-                ):
-                    tally.add(entry.path, 0, 1)
-                    del sizes[entry.path]
-            if entry.path in omissions.errors:
-                del sizes[entry.path]
-    times = {entry.path: entry_mtime_ns(entry) for entry in files.values()}
-    await client.fetch_files(
-        top,
-        sizes,
-        to_local,
-        tally,
-        concurrency,
-        revision=revision,
-        together=together,
-        changed_ns=times,
-        omissions=omissions,
-        may_replace=may_replace,
-    )
+    return [name for name in files if guard.changed and target.path_of(name) in guard.changed]
 
 
 class _LocalOnlyEntry(NamedTuple):
@@ -590,47 +580,64 @@ class _LocalOnlyEntry(NamedTuple):
     path: Path
     fingerprint: tuple[int, int, int] | None  # None for a directory
 
+    def remove_if_unchanged(self) -> bool:
+        """Delete an unchanged file or an empty directory, and return whether it is gone. Raises OSError."""
+        with suppress(FileNotFoundError, NotADirectoryError):
+            if self.fingerprint is None:
+                if os.listdir(self.path):
+                    return False
+                self.path.rmdir()
+            elif _file_fingerprint(self.path) == self.fingerprint:
+                self.path.unlink()
+            else:
+                return False
+        return True
 
-def _find_local_only_entries(
-    top: Path, stored: Collection[str], excluded: ExcludeRules | None = None
-) -> tuple[dict[str, _LocalOnlyEntry], set[str]]:
-    """Return the local entries below ``top`` that are not in the store (by relative path, parents first), and the
-    excluded paths. Symbolic links are not followed. Names that the local file system treats as equal count as equal.
+
+@dataclass
+class _LocalScan:
+    """What a local directory holds beside the entries of the store, by relative path."""
+
+    extra: dict[str, _LocalOnlyEntry] = field(default_factory=dict)  # directories precede their entries
+    hidden: set[str] = field(default_factory=set)  # excluded
+    unreadable: dict[str, OSError] = field(default_factory=dict)
+
+
+def _find_local_only_entries(top: Path, stored: Collection[str], excluded: ExcludeRules | None = None) -> _LocalScan:
+    """Scan ``top``. Symbolic links are not followed. Names that the local file system treats as equal count as equal.
 
     Sockets, broken links and other entries that the store cannot hold are omitted: they were never uploaded, so they
-    may exist only locally. Raises OSError.
+    may exist only locally. Raises OSError if ``top`` itself is unreadable.
     """
+    scan = _LocalScan()
     found: dict[str, _LocalOnlyEntry] = {}
     listed: set[str] = set()
-    hidden: set[str] = set()
-    pending = [""] if top.is_dir() else []
+    pending = os.listdir(top) if top.is_dir() else []
     while pending:
-        parent = pending.pop()
-        for entry in os.scandir(top / parent):
-            name = f"{parent}/{entry.name}" if parent else entry.name
-            try:
-                paths.normalize(name)
-            except InvalidPath:
-                continue
-            path = Path(entry.path)
-            is_directory = entry.is_dir(follow_symlinks=False) and not symlinks.is_symlink_or_junction(path)
+        name = pending.pop()
+        path = top / name
+        try:
+            paths.normalize(name)
             if excluded and excluded.excludes_local_path(path, top):
-                hidden.add(name)
+                scan.hidden.add(name)
                 continue
-            if is_directory:
-                pending.append(name)
             listed.add(name)
-            if name not in stored and (is_directory or path.is_file() or path.is_dir()):
+            is_directory = stat_flags.S_ISDIR(path.lstat().st_mode) and not symlinks.is_symlink_or_junction(path)
+            if is_directory:
+                pending += [f"{name}/{child}" for child in os.listdir(path)]
+            if name not in stored and (os.path.isfile(path) or os.path.isdir(path)):
                 found[name] = _LocalOnlyEntry(path, None if is_directory else _file_fingerprint(path))
-    for above in {above for name in hidden for above in ancestor_paths(name)}:
+        except (InvalidPath, FileNotFoundError):
+            continue
+        except OSError as error:
+            scan.unreadable[name] = error
+    for above in {above for name in scan.hidden for above in ancestor_paths(name)}:
         found.pop(above, None)
     others = {local_names.casefold_name(name): top / name for name in stored if name not in listed}
-    extra = {
-        name: entry
-        for name, entry in sorted(found.items())
-        if not _is_same_file(entry.path, others.get(local_names.casefold_name(name)))
-    }
-    return extra, hidden
+    for name, entry in sorted(found.items()):
+        if not _is_same_file(entry.path, others.get(local_names.casefold_name(name))):
+            scan.extra[name] = entry
+    return scan
 
 
 def _is_same_file(path: Path, other: Path | None) -> bool:
@@ -644,36 +651,22 @@ def _file_fingerprint(path: str | Path) -> tuple[int, int, int]:
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def _remove_unchanged_local_entries(found: Mapping[str, _LocalOnlyEntry]) -> list[str]:
-    """Delete local entries, except changed files and non-empty directories, and return their paths. Raises OSError."""
-    removed = []
-    for name, (path, fingerprint) in reversed([*found.items()]):
-        with suppress(FileNotFoundError, NotADirectoryError):
-            if fingerprint is None:
-                if os.listdir(path):
-                    continue
-                path.rmdir()
-            elif _file_fingerprint(path) == fingerprint:
-                path.unlink()
-            else:
-                continue
-        removed.append(name)
-    return removed
-
-
 def _delete_before_replacement(path: Path) -> None:
     """Delete the file or directory at a path that is about to be replaced. Entries that the store cannot hold are never
     deleted, so a directory that contains any raises OSError."""
     if symlinks.is_symlink_or_junction(path) or not path.is_dir():
         path.unlink()
         return
-    _remove_unchanged_local_entries(_find_local_only_entries(path, ())[0])
+    scan = _find_local_only_entries(path, ())
+    if scan.unreadable:
+        raise next(iter(scan.unreadable.values()))
+    for entry in reversed(scan.extra.values()):
+        entry.remove_if_unchanged()
     path.rmdir()
 
 
-def _make_executable(files: Iterable[Path]) -> None:
-    """Make files executable for all users who can read them."""
-    for path in files:
-        mode = stat_flags.S_IMODE(path.stat().st_mode)
-        if not mode & stat_flags.S_IXUSR:
-            path.chmod(mode | (mode & 0o444) >> 2)
+def _make_executable(path: Path) -> None:
+    """Make a file executable for all users who can read it."""
+    mode = stat_flags.S_IMODE(path.stat().st_mode)
+    if HAS_EXECUTABLE_BIT and not mode & stat_flags.S_IXUSR:
+        path.chmod(mode | (mode & 0o444) >> 2)

@@ -91,7 +91,7 @@ class Sync(Namespace[C]):
         represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
         rather than its target, and replaces a link with a real directory if anything below it differs.
 
-        Files that the store cannot provide are reported as by ``get_tree``, and ``delete`` is then skipped.
+        Files that cannot be transferred are reported as by ``get_tree``, and ``delete`` is then skipped.
         """
         from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync

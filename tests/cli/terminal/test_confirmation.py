@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import pty
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -34,7 +33,7 @@ def history_age_s(raftfs: Raftfs) -> Iterator[Callable[[], int]]:
 @contextmanager
 def terminal(answer: str) -> Iterator[None]:
     """Make standard input a terminal on which the answer has been typed."""
-    keyboard, device = pty.openpty()
+    keyboard, device = os.openpty()
     os.write(keyboard, f"{answer}\n".encode())
     saved = os.dup(0)
     os.dup2(device, 0)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -135,6 +134,8 @@ async def test_put_resumes_the_unfinished_upload_of_an_earlier_process(
     with path.open("rb") as file:  # simulate another process that holds the record's lock
         (record,) = (tmp_path / "state" / "raftfs" / "uploads").iterdir()
         with record.open() as lock:
+            import fcntl  # the other tests also run on Windows
+
             fcntl.flock(lock, fcntl.LOCK_EX)
             assert await put("/f", entry(201)) not in broken
         assert file.read() == BIG

@@ -1,18 +1,15 @@
-"""Emulates macOS or Windows by hiding from raftfs the features that they lack.
+"""Emulates macOS by hiding from raftfs the features that it lacks.
 
 Python imports this module at startup if its directory is on PYTHONPATH. SYSTEM_VARIABLE holds the ``sys.platform`` to
 emulate. In a pytest process, server modules and child processes are exempt.
 
-Modules of raftfs and its tests see only the standard library modules and names that the system has according to
-typeshed, which is part of mypy. Packages that ``pyproject.toml`` excludes on that system are missing too. On Windows,
-open files can be neither replaced nor removed, and event loops watch neither signals nor file descriptors. Everything
-else, such as paths and the file system, behaves as on this machine.
+Modules of raftfs and its tests see only the standard library modules and names that macOS has according to typeshed,
+which is part of mypy. Everything else, such as paths and the file system, behaves as on this machine.
 """
 
 from __future__ import annotations
 
 import ast
-import asyncio
 import builtins
 import errno
 import fcntl
@@ -33,10 +30,7 @@ TESTS = str(Path(__file__).parents[2])
 RUNS_TESTS = "pytest" in sys.orig_argv
 SERVER_MODULES = r"client\.procfs|dashboard|fault_injection|http|server|testing"
 EMULATED_MODULES = re.compile(rf"raftfs_cli\b|raftfs\b(?!\.({SERVER_MODULES})\b)" if RUNS_TESTS else "raftfs")
-NON_LINUX_NAMES = {
-    "win32": {"os": {"O_BINARY": 0}},
-    "darwin": {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}},
-}
+NON_LINUX_NAMES = {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}}
 """Names that Linux lacks, each with a value that has the same effect here, or no effect."""
 
 _import = builtins.__import__
@@ -55,11 +49,9 @@ def emulated_import(name, globals=None, locals=None, fromlist=(), level=0):
 
 @functools.cache
 def is_missing(name: str) -> bool:
-    if name in sys.stdlib_module_names:
-        return bool(stdlib_names(name, sys.platform)) and not stdlib_names(name, SYSTEM)
-    project = Path(__file__).parents[3].joinpath("pyproject.toml").read_text(encoding="utf-8")
-    left_out = re.findall(r'"([a-z0-9-]+)[^"]*; sys_platform != .win32."', project)
-    return SYSTEM == "win32" and name.replace("_", "-") in left_out
+    if name not in sys.stdlib_module_names:
+        return False
+    return bool(stdlib_names(name, sys.platform)) and not stdlib_names(name, SYSTEM)
 
 
 @functools.cache
@@ -70,7 +62,7 @@ def emulated_module(module: ModuleType) -> ModuleType:
         return FilteredModule(module, frozenset(), {"platform": SYSTEM})
     if name not in sys.stdlib_module_names:
         return module
-    hidden, more = stdlib_names(name, sys.platform) - stdlib_names(name, SYSTEM), NON_LINUX_NAMES[SYSTEM].get(name, {})
+    hidden, more = stdlib_names(name, sys.platform) - stdlib_names(name, SYSTEM), NON_LINUX_NAMES.get(name, {})
     return FilteredModule(module, hidden, more) if hidden or more else module
 
 
@@ -118,16 +110,6 @@ def _defined_names(body: list[ast.stmt], system: str) -> Iterator[str]:
                 yield from (alias.name for alias in part.names if alias.asname == alias.name)
 
 
-def emulate_windows() -> None:
-    def unsupported(*arguments: object) -> None:
-        raise NotImplementedError
-
-    for name in ("add_reader", "add_writer", "add_signal_handler"):
-        setattr(asyncio.SelectorEventLoop, name, unsupported)
-    for name in ("replace", "rename", "unlink", "remove"):
-        setattr(os, name, _reject_if_open(getattr(os, name)))
-
-
 def emulate_macos() -> None:
     def without_proc(path, *arguments, **options):
         if str(path).startswith("/proc/"):
@@ -137,36 +119,9 @@ def emulate_macos() -> None:
     opened, io.open = io.open, without_proc  # which pathlib calls
 
 
-def _reject_if_open(change):
-    def checked(*paths, **options):
-        if not options:
-            for path in paths:
-                _check_closed(path)
-        return change(*paths, **options)
-
-    return checked
-
-
-def _check_closed(path) -> None:
-    try:
-        found = os.lstat(path)
-    except OSError:
-        return
-    for number in os.listdir("/proc/self/fd"):
-        try:
-            if os.path.samestat(os.fstat(int(number)), found):
-                raise PermissionError(errno.EACCES, "another process, or this one, has it open", os.fspath(path))
-        except PermissionError:
-            raise
-        except OSError:
-            continue
-
-
 if sys.platform != SYSTEM:
     if RUNS_TESTS:
         del os.environ[SYSTEM_VARIABLE]  # the servers that they start run as usual
     builtins.__import__ = emulated_import
-    if SYSTEM == "win32":
-        emulate_windows()
-    elif not RUNS_TESTS:
+    if not RUNS_TESTS:
         emulate_macos()

@@ -7,7 +7,7 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -35,13 +35,13 @@ class LocalSyncTree:
         self.content_ids: dict[str, str] = {}  # see ``compute_content_id``
         self.directories: set[str] = set()
         self.unreadable: set[str] = set()  # paths for which only the name is known
-        self.vanished: set[str] = set()  # files that were listed, but could not be opened
+        self.vanished: set[str] = set()  # files that were listed, but were gone when they were opened
         self.links: dict[str, str] = {}  # maps directories at or below a symbolic link to the first such link
         self.volumes: dict[str, VolumeIdentity] = {}
 
     async def scan(
         self, top: str, excluded: ExcludeRules, known: Mapping[str, SyncedFile], concurrency: int,
-        on_error: Callable[[Path, Exception], None],
+        on_error: transfer.OnError,
     ) -> None:  # fmt: skip
         """List the directory tree, and hash the files that may differ from their ``known`` state."""
         try:
@@ -66,8 +66,11 @@ class LocalSyncTree:
                 return
             try:
                 self.content_ids[name] = await asyncio.to_thread(compute_content_id, self.path / name)
-            except OSError:
+            except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
                 self.vanished.add(name)
+            except OSError as error:
+                on_error(self.path / name, error)
+                self.unreadable.add(name)
 
         await transfer.for_each(self.sizes, digest, concurrency)
         self.unreadable |= self.vanished

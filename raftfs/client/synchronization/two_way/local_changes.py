@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from raftfs.client.api.transfer import OnError
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks
 from raftfs.client.local.files import copy_permissions
@@ -43,9 +44,7 @@ _PAIR_ID_LENGTH: Final = 16
 class LocalChangeApplier:
     """Applies a sync plan to the local directory. ``pair`` identifies the two directories being synchronized."""
 
-    def __init__(
-        self, plan: TwoWaySyncPlan, trash: LocalTrash, pair: str, on_error: Callable[[Path, Exception], None]
-    ) -> None:
+    def __init__(self, plan: TwoWaySyncPlan, trash: LocalTrash, pair: str, on_error: OnError) -> None:
         self._plan, self._tree, self._trash, self._on_error = plan, plan.local, trash, on_error
         self._staging_name = STAGED + pair[:_PAIR_ID_LENGTH]
 
@@ -91,7 +90,9 @@ class LocalChangeApplier:
                 self._trash.remove(name)
             else:
                 path.rmdir()
-        except OSError:
+        except OSError as error:
+            if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
+                self._on_error(path, error)
             return False
         return True
 
@@ -113,10 +114,29 @@ class LocalChangeApplier:
             tree.volumes[""] = identify_volume(tree.path)
         for name in sorted(names):
             path = local_names.safe_local_path(tree.path, name)
-            if not symlinks.has_link_ancestor(tree.path, name) and not symlinks.is_symlink_or_junction(path):
+            if symlinks.has_link_ancestor(tree.path, name) or symlinks.is_symlink_or_junction(path):
+                continue
+            try:
                 with suppress(*_FILE_CHANGED_ERRORS):
                     path.mkdir(exist_ok=True)
                     tree.directories.add(name)
+            except OSError as error:
+                self._on_error(path, error)
+                tree.unreadable.add(name)
+        self._plan.downloads = set(filter(tree.is_readable, self._plan.downloads))
+
+    def make_staging_directories(self) -> None:
+        """Create the staging directories of the planned downloads. Drop the downloads for which that fails."""
+        created = set()
+        for name in sorted(self._plan.downloads):
+            directory = self.staging_dir_for(name)
+            try:
+                if directory not in created:
+                    directory.mkdir(mode=0o700)
+                    created.add(directory)
+            except OSError as error:
+                self._on_error(self._tree.path / name, error)
+                self._plan.downloads.remove(name)
 
     def staging_dir_for(self, name: str) -> Path:
         """Return the directory to download a file into, which is on the same file system as the file's final path."""

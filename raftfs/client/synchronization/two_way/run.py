@@ -14,6 +14,7 @@ from raftfs import paths
 from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.history import History
+from raftfs.client.api.omissions import deferring_local_errors
 from raftfs.client.api.transfer import BothSummary
 from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
@@ -48,8 +49,12 @@ async def sync_two_way(
     if not trash_days >= 0:
         raise InvalidRequest(f"trash_days must be 0 or more, not {trash_days!r}", outcome="not_applied")
     real_path = str(await asyncio.to_thread(local.resolve))
-    with locked_state_file("syncs", await fetch_cluster_id(client), top, real_path) as state:
-        run = _TwoWayRun(client, local, top, concurrency, state, on_error, trash_days)
+    cluster_id = await fetch_cluster_id(client)
+    with (
+        locked_state_file("syncs", cluster_id, top, real_path) as state,
+        deferring_local_errors(on_error) as report_error,
+    ):
+        run = _TwoWayRun(client, local, top, concurrency, state, report_error, trash_days)
         try:
             await run.plan_changes(excluded, max_delete, resync=resync)
             if not dry_run:
@@ -68,7 +73,7 @@ class _TwoWayRun:
 
     def __init__(
         self, client: FileTransferMixin, local: Path, top: str, concurrency: int, state: Path,
-        on_error: transfer.OnError | None, trash_days: float,
+        on_error: transfer.OnError, trash_days: float,
     ) -> None:  # fmt: skip
         self._client, self._top, self._concurrency, self._record_path = client, top, concurrency, state
         self._on_error = on_error
@@ -92,11 +97,6 @@ class _TwoWayRun:
             sorted(map(str, self._trash.used_dirs)),
         )  # fmt: skip
 
-    def _report_or_raise_error(self, path: Path, error: Exception) -> None:
-        if self._on_error is None:
-            raise error
-        self._on_error(path, error)
-
     def _remote_path(self, name: str) -> str:
         return paths.join(self._top, name) if name else self._top
 
@@ -110,7 +110,7 @@ class _TwoWayRun:
         self._has_diverged = record.is_merging
         for name in excluded.find_excluded(is_directory_by_path(stored)):
             del stored[name]
-        await tree.scan(self._top, excluded, before, self._concurrency, self._report_or_raise_error)
+        await tree.scan(self._top, excluded, before, self._concurrency, self._on_error)
         is_guarded = not resync and max_delete != deletion_limit.NO_LIMIT_PERCENT
         if is_guarded:
             await asyncio.to_thread(guards.check_disks_are_mounted, tree, stored, before, record.volumes)
@@ -122,8 +122,10 @@ class _TwoWayRun:
     async def apply(self, report: ProgressCallback | None) -> None:
         """Apply the plan to both sides. Completed actions are recorded even if an error occurs."""
         plan, tree, record = self._plan, self._tree, self._record
-        local = LocalChangeApplier(plan, self._trash, self._record_path.name, self._report_or_raise_error)
-        await asyncio.to_thread(names.check_name_collisions, tree.path, [*plan.remote_files, *plan.remote_dirs])
+        local = LocalChangeApplier(plan, self._trash, self._record_path.name, self._on_error)
+        stored = [*plan.remote_files, *plan.remote_dirs]
+        if collisions := await asyncio.to_thread(names.find_name_collisions, tree.path, stored):
+            raise next(iter(collisions.values()))
         directories = [tree.path / name for name in ("", *(tree.directories - tree.links.keys()))]
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, directories)
         await asyncio.to_thread(self._clean_up_and_save_intent, local)
@@ -227,12 +229,11 @@ class _TwoWayRun:
 
     async def _download_files(self, local: LocalChangeApplier, report: ProgressCallback | None) -> None:
         plan = self._plan
+        await asyncio.to_thread(local.make_staging_directories)
         entries = {name: plan.remote_files[name] for name in sorted(plan.downloads)}
         if not entries:
             return
         staged = {entry.path: local.staging_dir_for(name) / str(n) for n, (name, entry) in enumerate(entries.items())}
-        for directory in {staged_path.parent for staged_path in staged.values()}:
-            await asyncio.to_thread(directory.mkdir, mode=0o700)
         sizes = {entry.path: entry.size for entry in entries.values()}
         try:
             await self._client.fetch_files(
@@ -264,7 +265,7 @@ class _TwoWayRun:
             plan.uploads.discard(name)
             plan.deferred.add(name)
             if not isinstance(error, transfer.CONDITION_ERRORS):
-                self._report_or_raise_error(path, error)
+                self._on_error(path, error)
 
         def on_sent(path: str, revision: FileRevision) -> None:
             name = paths.relative_to(path, self._top)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import filecmp
 import json
 import os
-import pty
 import subprocess
 import sys
 from collections.abc import Callable
@@ -350,7 +349,7 @@ def test_cat_exits_quietly_on_a_broken_pipe(home: Path, top: str) -> None:
 def test_progress_bar_is_shown_only_on_the_terminal(home: Path, top: str) -> None:
     """The bar goes to standard error, which is a terminal, and the result line to standard output, a pipe."""
     (home / "a.bin").write_bytes(os.urandom(8_000_000))
-    ours, theirs = pty.openpty()
+    ours, theirs = os.openpty()
     with subprocess.Popen(
         [*raftfs_command(), "put", "a.bin", f"{top}/a.bin"],
         env=os.environ | {"TERM": "xterm", "COLUMNS": "100"},
@@ -397,7 +396,7 @@ def test_shell_runs_commands_from_a_pipe(process: Callable[..., CliResult], home
 
 
 def test_shell_prompts_on_a_terminal(home: Path) -> None:
-    ours, theirs = pty.openpty()
+    ours, theirs = os.openpty()
     with subprocess.Popen(
         [*raftfs_command(), "shell"], env=os.environ | {"TERM": "dumb"}, stdin=theirs, stdout=theirs, stderr=theirs
     ) as child:
