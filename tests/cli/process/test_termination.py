@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
+from raftfs import limits
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.scripted_server import ScriptedServer, never_respond
 
@@ -62,7 +63,7 @@ async def test_sigterm_ends_a_put_that_is_waiting_for_input(tmp_path: Path, sour
         running = await asyncio.create_subprocess_exec(
             *words, env=raftfs_environment(), cwd=tmp_path, stdin=pipe, stderr=subprocess.DEVNULL
         )
-        os.write(pipe, b"x")
+        await asyncio.to_thread(os.write, pipe, bytes(limits.WRITTEN_PART_BYTES + 1))  # enough to start a request
         while not any(seen.body for seen in server.seen):  # noqa: ASYNC110 - another process sends it
             await asyncio.sleep(0.01)
         running.send_signal(signal.SIGTERM)

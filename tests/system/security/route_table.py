@@ -185,6 +185,13 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("uploads", "PUT"): [
         Row("/v1/uploads?path=/team/<n>&upload=<n>", WRITE, 204, b"x"),
         Row(f"/v1/uploads?path=/team/<n>&upload={'o' * 32}", WRITE_ALL, 409, b"x"),
+        Row(f"/v1/uploads?path=/team/<n>&upload=<n>&offset=0&source_length=0&source_upload={'t' * 32}", WRITE, 204),
+        Row(f"/v1/uploads?path=/team/<n>&upload=<n>&offset=0&source_length=0&source_upload={'o' * 32}", WRITE_ALL, 204),
+        Row(
+            f"/v1/uploads?path=/team/<n>&upload={'o' * 32}&offset=0&source_length=0&source_upload={'t' * 32}",
+            WRITE_ALL,
+            204,
+        ),
     ],
     ("upload", "OPTIONS"): [Row("/v1/uploads/<n>", anyone, 204)],
     ("upload", "GET"): [
