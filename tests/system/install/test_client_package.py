@@ -197,20 +197,21 @@ def test_both_packages_of_one_version_work_together(
     environment.check_client()
     environment.check_server()
 
+    # Removing one deletes the shared files. No server starts from the rest, and the manual's repair works.
+    environment.uninstall("raftfs-client")
+    assert "ImportError" in fail(environment.python, "-I", "-c", "from raftfs import Node")
+    environment.uninstall("raftfs", "raftfs-client")
+    environment.install(full_wheel)
+    environment.check_server()
 
-def test_server_does_not_run_on_a_mixture_of_versions(
-    client_wheel: Path, full_wheel: Path, released: Path, tmp_path: Path
-) -> None:
+
+def test_server_does_not_run_on_a_mixture_of_versions(client_wheel: Path, released: Path, tmp_path: Path) -> None:
     environment = Environment(tmp_path / "environment")
     environment.install(build(released, tmp_path / "wheel"))
     environment.install(client_wheel)
     environment.check_client()
     assert "uninstall both" in fail(environment.raftfs, "node", "run", "-c", tmp_path / "node.toml")
     assert "uninstall both" in fail(environment.python, "-I", "-c", "from raftfs import Node")
-
-    environment.uninstall("raftfs", "raftfs-client")
-    environment.install(full_wheel)
-    environment.check_server()
 
 
 def test_unusable_certificate_is_named(programs: Path, tmp_path: Path) -> None:
