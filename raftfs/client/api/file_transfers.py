@@ -23,6 +23,7 @@ from raftfs.client.http.private_uploads import discard_uploads
 from raftfs.client.http.upload_records import find_or_create_upload
 from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import Forbidden, RaftfsError, StorageFull, Unauthorized
@@ -70,7 +71,7 @@ class FileTransferMixin(StoreCalls):
     async def _write_resumably(self, name: str, body: Body, tally: Tally, options: Mapping[str, Any]) -> Entry:
         """Write a local file. After a failure its upload stays for the next attempt, unless it has filled the disks, or
         the file has changed."""
-        upload = await asyncio.to_thread(find_or_create_upload, body, name)
+        upload = await open_in_thread(find_or_create_upload, body, name)
         if upload is None:
             return await self.write(name, body, **options)
         assert isinstance(body, PathBody), "only local files have records"
@@ -217,7 +218,7 @@ class FileTransferMixin(StoreCalls):
         remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
 
         async def save(entries: list[TreeEntry]) -> None:
-            for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times, may_replace):
+            for path, length in await run_in_thread(transfer.write_small_files, entries, place, times, may_replace):
                 tally.add(path, length, 1)
                 remaining.discard(path)
 

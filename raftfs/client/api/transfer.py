@@ -20,6 +20,7 @@ from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
 from raftfs.client.local.files import DownloadTargetOpener, MayReplace
+from raftfs.client.threads import run_in_thread
 from raftfs.disk.file_attributes import is_executable
 from raftfs.errors import (
     AlreadyExists,
@@ -210,7 +211,7 @@ async def save_download_to_path(
         target = await asyncio.to_thread(opener.open_target)
         with target.file:
             await save_download_to_file(download, target.file, on_progress)
-        await asyncio.to_thread(target.finish)
+        await run_in_thread(target.finish)
 
 
 async def save_download_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:

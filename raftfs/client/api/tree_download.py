@@ -17,6 +17,7 @@ from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import temporary_files
 from raftfs.client.local.names import ancestor_paths, find_name_collisions, safe_local_path
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.threads import run_in_thread
 from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry
 from raftfs.revisions import StoreRevision
@@ -60,7 +61,7 @@ class LocalTarget:
                 except (OSError, InvalidRequest) as error:
                     failures[name] = error
 
-        await asyncio.to_thread(run)
+        await run_in_thread(run)
         for name, error in failures.items():  # here, because the caller's ``on_error`` must not run in a worker thread
             self.omit(name, error)
         return results
@@ -72,13 +73,13 @@ class LocalTarget:
 
     async def create_directories(self, names: Collection[str]) -> None:
         """Create the target and these directories, and note their abandoned downloads. Raises OSError."""
-        await asyncio.to_thread(self.path.mkdir, parents=True, exist_ok=True)
+        await run_in_thread(self.path.mkdir, parents=True, exist_ok=True)
         created = await self.try_each(names, lambda name: self.path_of(name).mkdir(parents=True, exist_ok=True))
         self._abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(self.path_of, ["", *created]))
 
     async def remove_abandoned_downloads(self, stored: Container[str]) -> None:
         abandoned = [path for path in self._abandoned if path.relative_to(self.path).as_posix() not in stored]
-        await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
+        await run_in_thread(temporary_files.remove_abandoned_downloads, abandoned)
 
 
 async def download_tree(

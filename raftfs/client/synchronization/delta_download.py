@@ -6,14 +6,13 @@ is killed. A chunk is reused if that file or the old version has data with the r
 
 from __future__ import annotations
 
-import asyncio
 import fcntl
 import os
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from blake3 import blake3
 
@@ -21,6 +20,7 @@ from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.local.files import DownloadTarget, MayReplace, copy_permissions, default_file_mode
+from raftfs.client.threads import run_in_thread
 from raftfs.revisions import StoreRevision
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
@@ -28,8 +28,6 @@ assert sys.platform != "win32"  # Windows cannot replace an open file
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _CONCURRENT_CHUNKS: Final = 4
 
@@ -47,7 +45,7 @@ async def download_delta(
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
-        opened = await _run_in_thread_shielded(_open_partial_and_old_file, target, stack)
+        opened = await run_in_thread(_open_partial_and_old_file, target, stack)
         if opened is None:
             return False
         partial, new, old = opened
@@ -56,26 +54,16 @@ async def download_delta(
         async def get(chunk: ChunkWithOffset) -> None:
             nonlocal done
             start, digest, length = chunk
-            if not await _run_in_thread_shielded(_try_reuse_chunk, new, old, start, digest, length):
+            if not await run_in_thread(_try_reuse_chunk, new, old, start, digest, length):
                 data = await client.read(entry.path, start=start, stop=start + length, revision=revision)
-                await _run_in_thread_shielded(_write_at, new, data, start)
+                await run_in_thread(_write_at, new, data, start)
             done += length
             on_bytes(done)
 
         await transfer.for_each(chunks_with_offsets(entry.chunks), get, _CONCURRENT_CHUNKS)
         may_finish = None if may_replace is None else lambda: may_replace(local)
-        await _run_in_thread_shielded(_install_download, target, partial, new, entry.size, mtime_ns, may_finish)
+        await run_in_thread(_install_download, target, partial, new, entry.size, mtime_ns, may_finish)
     return True
-
-
-async def _run_in_thread_shielded(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
-    """Run a function in a thread. On cancellation, wait for it to finish, because its files are closed afterwards."""
-    running = asyncio.create_task(asyncio.to_thread(call, *args, **options))
-    try:
-        return await asyncio.shield(running)
-    except asyncio.CancelledError:
-        await asyncio.wait([running])
-        raise
 
 
 def _open_partial_and_old_file(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] | None:

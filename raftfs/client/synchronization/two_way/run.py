@@ -29,6 +29,7 @@ from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord
 from raftfs.client.synchronization.two_way.rollback import SyncRecordValidator
 from raftfs.client.synchronization.two_way.trash import LocalTrash
+from raftfs.client.threads import run_in_thread
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat
 from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
@@ -128,7 +129,7 @@ class _TwoWayRun:
             raise next(iter(collisions.values()))
         directories = [tree.path / name for name in ("", *(tree.directories - tree.links.keys()))]
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, directories)
-        await asyncio.to_thread(self._clean_up_and_save_intent, local)
+        await run_in_thread(self._clean_up_and_save_intent, local)
         try:
             await self._apply_removals(local, abandoned)
             await self._apply_conflict_renames(local)
@@ -143,7 +144,7 @@ class _TwoWayRun:
             raise
         finally:
             self._forget_deleted_paths()
-            await asyncio.to_thread(self._clean_up_and_save_record, local)
+            await run_in_thread(self._clean_up_and_save_record, local)
 
     def _clean_up_and_save_intent(self, local: LocalChangeApplier) -> None:
         """Clean up after earlier runs, and save the state that the next run needs if this one is killed."""
@@ -177,11 +178,11 @@ class _TwoWayRun:
 
     async def _apply_removals(self, local: LocalChangeApplier, abandoned: list[Path]) -> None:
         plan = self._plan
-        await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
+        await run_in_thread(temporary_files.remove_abandoned_downloads, abandoned)
         if plan.remove_local or plan.remove_remote:
             # Hashing the local files may have taken a long time.
             await History(self._client).bookmark(self._record.bookmark)
-        await asyncio.to_thread(local.apply_removals)
+        await run_in_thread(local.apply_removals)
         entries = [plan.stored[name] for name in sorted(plan.remove_remote)]
         removed = {*await remove_remote_entries(self._client, entries, self._top)}
         plan.deferred |= (plan.remove_remote - removed) & plan.remote_files.keys()
@@ -193,7 +194,7 @@ class _TwoWayRun:
     async def _apply_conflict_renames(self, local: LocalChangeApplier) -> None:
         plan = self._plan
         plan.plan_conflict_renames(self._tree.directories, plan.remote_dirs)  # directories that could not be removed
-        await asyncio.to_thread(local.rename_conflicting_files)
+        await run_in_thread(local.rename_conflicting_files)
         for name, new in [*plan.rename_remote.items()]:
             plan.downloads.remove(name)
             try:
@@ -219,7 +220,7 @@ class _TwoWayRun:
                 created.add(name)
 
         new_remote = plan.remote_dirs - tree.directories - plan.deleted_dirs - plan.blocked_by_links
-        await asyncio.to_thread(local.make_directories, filter(tree.is_readable, new_remote))
+        await run_in_thread(local.make_directories, filter(tree.is_readable, new_remote))
         self._record.folders |= tree.directories & plan.remote_dirs
         if self._top != paths.ROOT and not plan.stored:
             await create_remote("")
@@ -229,7 +230,7 @@ class _TwoWayRun:
 
     async def _download_files(self, local: LocalChangeApplier, report: ProgressCallback | None) -> None:
         plan = self._plan
-        await asyncio.to_thread(local.make_staging_directories)
+        await run_in_thread(local.make_staging_directories)
         entries = {name: plan.remote_files[name] for name in sorted(plan.downloads)}
         if not entries:
             return
@@ -246,7 +247,7 @@ class _TwoWayRun:
             raise
         await History(self._client).bookmark(self._record.bookmark)  # otherwise the data could be from another history
         for name, entry in entries.items():
-            await asyncio.to_thread(local.install_download, name, entry, staged[entry.path])
+            await run_in_thread(local.install_download, name, entry, staged[entry.path])
 
     async def _upload_files(self, report: ProgressCallback | None) -> None:
         """Upload files, unless their paths in the store have changed since the listing."""
