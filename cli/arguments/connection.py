@@ -302,6 +302,8 @@ def run_with_client(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: b
 
     async def session() -> T:
         async with AsyncClient(**client_kwargs()) as client:
+            # Unlike a program, a command never blocks its renewals, so a killed `put -` need not keep its space.
+            client._transport.written_file_idle_s = limits.PRIVATE_UPLOAD_IDLE_S
             if "at" in _values or "revision" in _values:
                 _values["revision"] = await revisions.resolve_revision(
                     client, _values.get("revision"), _values.pop("at", None)

@@ -105,7 +105,7 @@ class BufferedUpload:
         self._sha256 = hashlib.sha256() if checksum else None  # of the sent bytes
         self._lease = lease
         self._timeout_s = timeout
-        self._uploads = PrivateUploads(transport, Owner.make(limits.WRITTEN_FILE_IDLE_S), persistent=True)
+        self._uploads = PrivateUploads(transport, Owner.make(transport.written_file_idle_s), persistent=True)
         self._name: str | None = None  # None until the first part
         self._buffer = bytearray()
         self._patches = PatchLog()

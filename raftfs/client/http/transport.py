@@ -113,6 +113,7 @@ class Transport:
         self._router = DirectRouter(options, self._query_leader, leader_reads=self._leader_reads)
         self._load = ClusterLoad()
         self.can_patch_uploads: bool | None = None  # None until a file that may seek is opened
+        self.written_file_idle_s = limits.WRITTEN_FILE_IDLE_S  # how long such an upload outlives its process
         self._checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:

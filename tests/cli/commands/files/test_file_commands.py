@@ -12,10 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
+from raftfs.net.upload_names import private_owner
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
+from tests.support.clusters import wait_until
 
 
 @pytest.fixture
@@ -330,6 +333,19 @@ def test_binary_data_round_trips_through_stdin_and_stdout(home: Path, top: str) 
         done = subprocess.run([*raftfs_command(), *words], capture_output=True, check=True)
         assert done.stdout == data
         assert done.stderr == b""
+
+
+def test_upload_of_a_killed_put_from_stdin_expires_within_minutes(cluster: LocalCluster, home: Path, top: str) -> None:
+    command = [*raftfs_command(), "put", "-", f"{top}/a"]
+    with cluster.client() as fs, subprocess.Popen(command, stdin=subprocess.PIPE) as child:
+        assert child.stdin is not None
+        child.stdin.write(bytes(2 * limits.WRITTEN_PART_BYTES))
+        child.stdin.flush()
+        (upload,) = wait_until("the upload", lambda: fs.admin.uploads.list(top))
+        child.kill()
+        child.wait()
+        fs.admin.uploads.abort([upload])
+    assert private_owner(upload.names[0]).idle_s == limits.PRIVATE_UPLOAD_IDLE_S
 
 
 def test_cat_exits_quietly_on_a_broken_pipe(home: Path, top: str) -> None:
