@@ -103,9 +103,7 @@ def test_streams_are_saved_and_overwriting_is_optional() -> None:
 
 
 @pytest.mark.parametrize("overrides_save", [False, True])
-def test_a_large_stream_is_saved_although_its_name_is_taken_meanwhile(
-    overrides_save: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_large_stream_is_saved_although_its_name_is_taken_meanwhile(overrides_save: bool, tmp_path: Path) -> None:
     class Reversing(Storage):
         def _save(self, name: str, content: Any) -> str:
             return super()._save(name, ContentFile(b"".join(content.chunks())[::-1]))
@@ -117,9 +115,8 @@ def test_a_large_stream_is_saved_although_its_name_is_taken_meanwhile(
             return found
 
     class Stream:
-        read = io.BytesIO(data := os.urandom(3 * 2**20)).read
+        read = io.BytesIO(data := os.urandom(limits.WRITTEN_PART_BYTES + 100_000)).read
 
-    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", 2**20)
     storage = Overtaken()
     with override_settings(FILE_UPLOAD_TEMP_DIR=None if overrides_save else tmp_path / "missing"):
         name = storage.save("a", Stream())

@@ -15,6 +15,7 @@ from docs.references.python import attributes
 from raftfs import config, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.open_files import BinaryMode, Opening, TextMode
+from raftfs.client.api.open_options import OpenOptions
 from raftfs.client.blocking.client import ReadWriteMode
 from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
@@ -70,7 +71,7 @@ UNEXPORTED_TYPES = {
     raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors
     Configured,  # the base of both clients
     Opening,  # only for `async with`
-    BucketChanges,  # only for keyword arguments
+    BucketChanges, OpenOptions,  # only for keyword arguments
     BinaryMode, ReadWriteMode, TextMode,  # the modes of Python's open
 }  # fmt: skip
 

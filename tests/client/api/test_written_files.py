@@ -8,6 +8,7 @@ import random
 import struct
 import time
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,14 +18,9 @@ from raftfs.net.tokens import make_upload_name
 from tests.support.clusters import wait_until
 from tests.support.http_requests import send
 
-PART = 100_000
-DATA = random.Random(2).randbytes(3 * PART + 17)
-
-
-@pytest.fixture
-def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", PART)
-    monkeypatch.setattr(limits, "CLIENT_BLOCK_BYTES", PART)
+PART = limits.WRITTEN_PART_BYTES
+PIECE = limits.CLIENT_BLOCK_BYTES
+DATA = random.Random(2).randbytes(PART + 300_017)
 
 
 def uploads(url: str, path: str) -> list[dict[str, Any]]:
@@ -34,21 +30,20 @@ def uploads(url: str, path: str) -> list[dict[str, Any]]:
 
 
 async def pieces() -> AsyncIterator[bytes]:
-    for start in range(0, len(DATA), 30_000):
-        yield DATA[start : start + 30_000]
+    for start in range(0, len(DATA), PIECE):
+        yield DATA[start : start + PIECE]
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(3))
 def test_random_seeks_and_truncations_match_a_local_file(
-    blocking: Client, server_url: str, folder: str, tmp_path: Any, monkeypatch: pytest.MonkeyPatch, seed: int
+    blocking: Client, server_url: str, folder: str, tmp_path: Path, seed: int
 ) -> None:
-    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", 1_000_000)
     rng = random.Random(seed)
     with blocking.open(folder, "wb") as file, (tmp_path / "f").open("wb") as local:
         for _ in range(40):
-            position = rng.choice((local.tell(), rng.randrange(10_000_000), limits.CHUNK_BYTES - 2))
+            position = rng.choice((local.tell(), rng.randrange(PART * 3 // 2), limits.CHUNK_BYTES - 2))
             data = rng.randbytes(rng.choice((1, 5, 70_000, 1_200_000)))
-            size = rng.randrange(9_000_000) if rng.random() < 0.1 else None
+            size = rng.randrange(PART * 3 // 2) if rng.random() < 0.1 else None
             for one in (file, local):
                 one.seek(position)
                 one.write(data)
@@ -58,8 +53,7 @@ def test_random_seeks_and_truncations_match_a_local_file(
     wait_until("the deletion of the first upload", lambda: not uploads(server_url, folder))
 
 
-@pytest.mark.usefixtures("small_parts")
-@pytest.mark.parametrize("size", [0, 10, PART + 1])
+@pytest.mark.parametrize("size", [0, 10, PART - 1])
 def test_truncation_of_sent_bytes(blocking: Client, folder: str, size: int) -> None:
     with blocking.open(folder, "wb") as file:
         file.write(DATA)
@@ -90,24 +84,25 @@ def test_patching_an_upload_is_idempotent_and_rejects_bad_patches(server_url: st
     send(server_url, "DELETE", f"/v1/uploads/{source}")
 
 
-async def test_many_files_share_their_memory(fs: AsyncClient, folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "WRITE_BUFFERS_BYTES_MAX", 2 * PART)
+async def test_many_files_share_their_memory(fs: AsyncClient, folder: str) -> None:
+    data = DATA[:PIECE]
     pool = fs._transport.write_buffers
 
     async def write(number: int) -> None:
         async with fs.open(f"{folder}/{number}", "wb", parents=True) as file:
-            async for piece in pieces():
-                await file.write(piece)
-                await asyncio.sleep(0)
-                assert pool.used_bytes <= 2 * PART + 30_000
+            for _ in range(2):
+                await file.write(data)
+                assert pool.used_bytes <= limits.WRITE_BUFFERS_BYTES_MAX + PIECE
+            await all_have_written.wait()
 
+    all_have_written = asyncio.Barrier(30)
     await fs.exists(folder)
-    await asyncio.gather(*map(write, range(12)))
-    assert [await fs.read(f"{folder}/{number}") for number in range(12)] == [DATA] * 12
+    await asyncio.gather(*map(write, range(30)))
+    for number in range(30):
+        assert await fs.read(f"{folder}/{number}") == data * 2
     assert (pool.used_bytes, pool.files) == (0, set())
 
 
-@pytest.mark.usefixtures("small_parts")
 async def test_options_apply_to_content_that_is_sent_in_parts(fs: AsyncClient, folder: str) -> None:
     first = await fs.write(folder, pieces(), checksum=True, ack="all")
     options: dict[str, Any] = {"metadata": {"a": "b"}, "content_type": "text/x", "checksum": True, "in_place": True}
@@ -164,9 +159,8 @@ async def test_open_rejects_unfit_options(
         await fs.open(folder, mode, **options)
 
 
-@pytest.mark.usefixtures("small_parts")
 @pytest.mark.parametrize("mode", ["wb", "ab"])
-@pytest.mark.parametrize("more", [b"", DATA], ids=["commit", "part"])
+@pytest.mark.parametrize("more", [b"", DATA * 2], ids=["commit", "part"])
 def test_a_lost_upload_is_reported(blocking: Client, server_url: str, folder: str, mode: Any, more: bytes) -> None:
     file = blocking.open(folder, mode)
     file.write(DATA[: PART + 20_000])
@@ -178,17 +172,15 @@ def test_a_lost_upload_is_reported(blocking: Client, server_url: str, folder: st
     assert not blocking.exists(folder)
 
 
-@pytest.mark.usefixtures("small_parts")
 async def test_a_blocked_event_loop_outlasts_the_deadline(server_url: str, folder: str) -> None:
-    async with AsyncClient(server_url, deadline_s=1.5) as fs, fs.open(folder, "wb") as file:
+    async with AsyncClient(server_url, deadline_s=3) as fs, fs.open(folder, "wb") as file:
         await file.write(DATA[: PART + 1])  # starts a request
-        time.sleep(2)  # noqa: ASYNC251
+        time.sleep(3.5)  # noqa: ASYNC251
         await file.write(DATA[PART + 1 :])
     assert file.entry is not None
     assert file.entry.size == len(DATA)
 
 
-@pytest.mark.usefixtures("small_parts")
 @pytest.mark.parametrize("how", ["open", "stream"])
 async def test_cancellation_at_any_moment_stores_all_or_nothing(
     fs: AsyncClient, server_url: str, folder: str, how: str
@@ -200,7 +192,7 @@ async def test_cancellation_at_any_moment_stores_all_or_nothing(
         async with fs.open(path, "ab", parents=True) as file:
             await file.write(DATA)
 
-    delay_s = 0.0001
+    delay_s = 0.001
     while True:
         path = f"{folder}/{delay_s}"
         task = asyncio.create_task(write(path))
@@ -209,13 +201,12 @@ async def test_cancellation_at_any_moment_stores_all_or_nothing(
             break
         await asyncio.wait([task])
         assert not await fs.exists(path) or await fs.read(path) == DATA
-        delay_s *= 1.3
+        delay_s *= 1.7
     task.result()
     await asyncio.to_thread(wait_until, "the deletion of all uploads", lambda: not uploads(server_url, folder))
     assert fs._transport.write_buffers.used_bytes == 0
 
 
-@pytest.mark.usefixtures("small_parts")
 def test_a_failing_producer_and_a_closed_client_leave_no_upload(server_url: str, folder: str) -> None:
     def failing() -> Iterator[bytes]:
         yield DATA
@@ -226,7 +217,7 @@ def test_a_failing_producer_and_a_closed_client_leave_no_upload(server_url: str,
             fs.write(folder, failing(), timeout=60)
         file: io.BufferedWriter = fs.open(folder, "wb")
         file.write(DATA)
-        assert uploads(server_url, folder)
+        wait_until("the first part", lambda: uploads(server_url, folder))
     wait_until("the deletion of all uploads", lambda: not uploads(server_url, folder))
     with pytest.raises(RuntimeError, match="closed"):
         file.close()

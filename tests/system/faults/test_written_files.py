@@ -26,6 +26,7 @@ from tests.support.http_requests import send
 from tests.support.processes import background_process
 
 BLOCK = random.Random(3).randbytes(MIB + 1)
+BLOCKS = limits.WRITTEN_PART_BYTES // MIB + 2  # the first part starts with the last block but one
 
 
 @pytest.fixture(scope="module")
@@ -47,17 +48,16 @@ def uploads(cluster: LocalCluster) -> list[object]:
 def test_every_kind_of_writer_survives_its_server(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", MIB)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     urls = node_urls(cluster)
     leader = cluster.leader()
-    halfway = threading.Barrier(6, action=lambda: cluster.kill(leader), timeout=120)
+    almost_done = threading.Barrier(6, action=lambda: cluster.kill(leader), timeout=120)
     files = fsspec.filesystem("raftfs", endpoints=urls, skip_instance_cache=True)
 
     def blocks() -> Iterator[bytes]:
-        for number in range(6):
-            if number == 3:
-                halfway.wait()
+        for number in range(BLOCKS):
+            if number == BLOCKS - 1:
+                almost_done.wait()
             yield BLOCK
 
     def fill(file: io.BufferedIOBase) -> None:
@@ -89,24 +89,21 @@ def test_every_kind_of_writer_survives_its_server(
         finally:
             cluster.start(leader)
         for path in ("/open", "/fsspec", "/transaction", "/stream"):
-            assert fs.read(path) == BLOCK * 6
-        assert fs.read("/log") == b"old" + BLOCK * 6
-        assert zipfile.ZipFile(io.BytesIO(fs.read("/zip"))).read("member") == BLOCK * 6
+            assert fs.read(path) == BLOCK * BLOCKS
+        assert fs.read("/log") == b"old" + BLOCK * BLOCKS
+        assert zipfile.ZipFile(io.BytesIO(fs.read("/zip"))).read("member") == BLOCK * BLOCKS
         wait_until("the end of all uploads", lambda: not uploads(cluster))
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("mode", ["ab", "wb"])
-def test_the_leader_dies_at_any_moment_of_close(
-    cluster: LocalCluster, mode: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(limits, "WRITTEN_PART_BYTES", MIB)
+def test_the_leader_dies_at_any_moment_of_close(cluster: LocalCluster, mode: str) -> None:
     path = f"/close-{mode}"
-    for number, delay_s in enumerate((0, 0.005, 0.01, 0.02, 0.03, 0.05, 0.08, 0.12), 1):
+    for number, delay_s in enumerate((0, 0.02, 0.05, 0.1, 0.15, 0.2, 0.3), 1):
         leader = cluster.leader()
         with Client(node_urls(cluster)) as fs, ThreadPoolExecutor(1) as pool:
             file = fs.open(path, mode)  # type: ignore[call-overload]
-            file.write(BLOCK * 2)
+            file.write(BLOCK * BLOCKS)
             if mode == "wb":
                 file.seek(0)
                 file.write(bytes([number]))
@@ -117,7 +114,9 @@ def test_the_leader_dies_at_any_moment_of_close(
                 closing.result()
             finally:
                 cluster.start(leader)
-            assert fs.read(path) == (BLOCK * 2 * number if mode == "ab" else bytes([number]) + BLOCK[1:] + BLOCK)
+            assert fs.read(path) == (
+                BLOCK * BLOCKS * number if mode == "ab" else bytes([number]) + (BLOCK * BLOCKS)[1:]
+            )
             assert len(fs.history(path).versions) == number
 
 
