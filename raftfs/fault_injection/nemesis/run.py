@@ -30,6 +30,9 @@ _CLEANUP_S_MAX: Final = 90.0
 
 _SUCCESSES_PER_S_MIN: Final = 2.0
 
+_OPEN_FILE_RUN_S_MIN: Final = 120.0
+"""An open file takes seconds, so the faults of a shorter run may prevent every one."""
+
 _QUICK_COLLECTION: Final = {"chunk_grace_s": 12.0, "collect_period_s": 2.0}
 """Every run ends by waiting for a grace period."""
 
@@ -148,7 +151,7 @@ class _NemesisTrial(FaultTrial):
         found = []
         if results.outcomes["ok"] < _SUCCESSES_PER_S_MIN * self._options.duration_s:
             found.append(f"only {results.outcomes['ok']} operations succeeded, which is too few for a verdict")
-        if not results.responses[STORED]:
+        if self._options.duration_s >= _OPEN_FILE_RUN_S_MIN and not results.responses[STORED]:
             found.append("no open file was stored")
         if missing := {fault.kind for fault in self._faults} - set(self.report.faults):
             found.append(f"these faults were scheduled but not injected: {', '.join(sorted(missing))}")
