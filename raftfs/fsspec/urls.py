@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Mapping
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 from raftfs.client import connections, environment
 from raftfs.client.connections import Connection
@@ -61,29 +60,7 @@ def require_same_cluster(host: str, options: Options) -> None:
 
 
 def _find_connection(host: str) -> Connection | None:
-    """Return None if ``host`` means servers. Raises ConfigError if it looks like a misspelled connection."""
+    """Return None if ``host`` means servers."""
     if host == "localhost" or not connections.is_valid_name(host):  # a name has no port, dot or comma
         return None
-    saved = connections.load().by_name
-    if host in saved:
-        return saved[host]
-    known_hosts = {urlsplit(url).hostname for connection in saved.values() for url in connection.endpoints}
-    if host.lower() in known_hosts:
-        return None
-    for name in saved:
-        if _is_misspelling(host.lower(), name.lower()):
-            raise ConfigError(
-                f"there is no connection named {host!r}: did you mean {name!r}? For a server with this name, write "
-                f"{SCHEME}{with_ports(host)}/"
-            )
-    return None
-
-
-def _is_misspelling(given: str, name: str) -> bool:
-    """Return True if one letter is missing, added, wrong or misplaced. Digits distinguish the names of servers."""
-    return not _without_one_letter(given).isdisjoint(_without_one_letter(name))
-
-
-def _without_one_letter(name: str) -> set[str]:
-    """Return the name and its variants. Its first letter stays, or unrelated short names would share a variant."""
-    return {name} | {name[:index] + name[index + 1 :] for index in range(1, len(name)) if name[index].isalpha()}
+    return connections.load().by_name.get(host)

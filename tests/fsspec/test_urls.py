@@ -54,7 +54,7 @@ def test_a_saved_connection_is_used_here_and_in_other_processes(
     assert pickle.loads(pickled).cat_file(url) == b"here"
 
 
-@pytest.mark.parametrize("host", ["vault:7400", "vault.example.org", "vault2", "vaults", "localhost", "storage"])
+@pytest.mark.parametrize("host", ["vault:7400", "vault.example.org", "vault2", "valut", "localhost", "storage"])
 def test_other_names_are_servers_and_get_no_saved_credentials(host: str) -> None:
     options = options_of(f"raftfs://{host}/f")
     assert options.endpoints == (f"http://{host.removesuffix(':7400')}:7400",)
@@ -65,14 +65,6 @@ def test_a_pickled_server_does_not_become_a_connection(saved: Path) -> None:
     pickled = pickle.dumps(fsspec.url_to_fs("raftfs://storage/f")[0])
     saved.write_text('[connections.storage]\nendpoints = ["http://127.0.0.1:1"]\n')
     assert pickle.loads(pickled).client.options.endpoints == ("http://storage:7400",)
-
-
-@pytest.mark.parametrize("typo", ["prdo", "Prod", "prd", "prood", "prof"])
-def test_a_misspelled_connection_is_rejected(fs: RaftfsFileSystem, typo: str) -> None:
-    with pytest.raises(errors.ConfigError, match="did you mean 'prod'"):
-        options_of(f"raftfs://{typo}/f")
-    with pytest.raises(errors.ConfigError, match="did you mean 'prod'"):
-        fs.pipe_file(f"raftfs://{typo}/f", b"x")
 
 
 def test_two_clusters_are_never_confused(fs: RaftfsFileSystem, folder: str, saved: Path) -> None:
