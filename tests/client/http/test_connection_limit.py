@@ -114,7 +114,7 @@ async def test_watches_do_not_count_against_the_connection_limit(
         return response
 
     async def watch(received: asyncio.Event) -> None:
-        async with aclosing(patient.watch()) as events:  # type: ignore[type-var]
+        async with aclosing(patient.watch()) as events:
             async for _ in events:
                 received.set()
 

@@ -161,9 +161,9 @@ class LeaseQueues:
         """Return 0 at the front of a queue. Further back, the pause grows with the position, so that a long queue
         neither loads the cluster nor takes the held requests from those whose turn comes soon."""
         ahead = bisect.bisect_left(self._queues.get(waiter.name, []), waiter.ticket, key=lambda one: one.ticket)
-        if ahead < limits.LEASE_QUEUE_FRONT:
+        if ahead < limits.LEASE_HELD_WAITERS_MAX:
             return 0.0
-        return min(ahead / limits.LEASE_QUEUE_FRONT * limits.LEASE_ASK_S_MAX, limits.LEASE_PAUSE_S_MAX)
+        return min(ahead / limits.LEASE_HELD_WAITERS_MAX * limits.LEASE_ASK_S_MAX, limits.LEASE_PAUSE_S_MAX)
 
     def _find_or_add(self, name: str, id: str, ticket: int | None) -> _Waiter:
         """Return a waiter. If there is no capacity for a new one, it is not stored."""

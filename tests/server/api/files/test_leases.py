@@ -161,7 +161,9 @@ async def test_silent_waiter_is_skipped(api: ApiDriver, service: Service) -> Non
 
 
 @pytest.mark.usefixtures("patient")
-@pytest.mark.parametrize(("leases", "held_max"), [(1, limits.LEASE_QUEUE_FRONT), (10, limits.LEASE_HELD_REQUESTS_MAX)])
+@pytest.mark.parametrize(
+    ("leases", "held_max"), [(1, limits.LEASE_HELD_WAITERS_MAX), (10, limits.LEASE_HELD_REQUESTS_MAX)]
+)
 async def test_requests_beyond_a_limit_are_not_held(api: ApiDriver, leases: int, held_max: int) -> None:
     for number in range(leases):
         await acquire_lease(api, str(number))
