@@ -147,11 +147,14 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
             self.closed = True
             sync(self.fs.loop, self._writer.abort)
 
+    _is_abandoned = False  # a compressor calls ``__del__`` too, possibly long before the garbage collector
+
     def __del__(self) -> None:
         writer = getattr(self, "_writer", None)  # missing if ``__init__`` failed
-        if writer is None or writer.closed:
+        if writer is None or writer.closed or self._is_abandoned:
             return
         self.closed = True
+        self._is_abandoned = True
         schedule_on_loop(
             self.fs.loop, writer.abort
         )  # not awaited, because the garbage collector may call this on any thread

@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from glob import has_magic
-from pathlib import Path
 from typing import IO, Any, Final, Literal
 
 from fsspec.asyn import AsyncFileSystem, get_loop, sync, sync_wrapper
@@ -31,10 +30,9 @@ from raftfs.client.api.open_files import parse_mode
 from raftfs.client.api.transfer import for_each
 from raftfs.client.connections import Connection
 from raftfs.client.http.buffered_upload import BufferedUpload
-from raftfs.client.local.names import safe_local_path
 from raftfs.client.options import Options
 from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
-from raftfs.disk import remote_spellings
+from raftfs.disk import remote_spellings, windows_paths
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,
@@ -394,8 +392,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
             remote_spellings.require_local_destination(lpath)
-            if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not a name chosen by the caller
-                safe_local_path(Path(), name)
+            _check_names_from_store(path, os.fspath(lpath))
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
             await self.client.get(path, lpath, revision=revision, progress=_adapt_progress_callback(callback))
@@ -524,6 +521,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if "r" in mode:
             return super().open(path, mode, compression=compression, **options)
         text = {name: options.pop(name) for name in ("encoding", "errors", "newline") if name in options}
+        text["newline"] = text.get("newline") or ""  # the default would write the line endings of this platform
         file = super().open(path, mode.replace("t", "").replace("b", "") + "b", **options)
         if (name := get_compression(path, compression)) is not None:
             file = CompressedFile(compr[name](file, mode=mode[0]), file)
@@ -584,6 +582,14 @@ def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Opti
         if named and named not in (host, options.connection):
             urls.require_same_cluster(named, options)
     return kind._strip_protocol(path)
+
+
+def _check_names_from_store(path: str, local: str) -> None:
+    """Raise InvalidPath if fsspec has copied a name from ``path`` to the end of ``local`` that is invalid there."""
+    for name, local_name in zip(reversed(paths.components(path)), reversed(local.split("/")), strict=False):
+        if name != local_name:  # chosen by the caller
+            break
+        windows_paths.require_valid_name(name)
 
 
 def _strip_scheme_and_host(path: Any) -> str:

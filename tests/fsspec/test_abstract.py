@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import posixpath
+from collections.abc import Callable
+
 import pytest
 from fsspec.tests import abstract
 
@@ -18,6 +21,10 @@ class Fixtures(abstract.AbstractFixtures):
     @pytest.fixture
     def fs_path(self, folder: str) -> str:
         return folder
+
+    @pytest.fixture
+    def fs_join(self) -> Callable[..., str]:
+        return posixpath.join
 
 
 class TestCopy(Fixtures, abstract.AbstractCopyTests):

@@ -51,7 +51,7 @@ def test_find_du_glob_and_walk_match_the_local_filesystem(
     for path in ("", "/x", "/a.csv", "/none"):
         ours, theirs = (
             below(top, one.find(top + path, maxdepth=depth, withdirs=withdirs))
-            for one, top in ((fs, folder), (local, str(tmp_path)))
+            for one, top in ((fs, folder), (local, tmp_path.as_posix()))
         )
         assert ours == theirs, path
         assert fs.du(folder + path, maxdepth=depth) == local.du(f"{tmp_path}{path}", maxdepth=depth)
@@ -59,13 +59,15 @@ def test_find_du_glob_and_walk_match_the_local_filesystem(
         "*", "*.csv", "*/*.csv", "**/*.csv", "x/**", "x*", "?.csv", "[ab].*", "x/y/d.csv", "none/*", "*/",
         "**/y/**", "[!a]*", "*/[x-z]/*.c[!x]v", "[]a]*", "**",
     ):  # fmt: skip
-        ours, theirs = (below(top, one.glob(f"{top}/{pattern}")) for one, top in ((fs, folder), (local, str(tmp_path))))
+        ours, theirs = (
+            below(top, one.glob(f"{top}/{pattern}")) for one, top in ((fs, folder), (local, tmp_path.as_posix()))
+        )
         assert ours == theirs, pattern
     steps = [
         sorted(
             (path.removeprefix(top), sorted(folders), sorted(files)) for path, folders, files in one.walk(top, depth)
         )
-        for one, top in ((fs, folder), (local, str(tmp_path)))
+        for one, top in ((fs, folder), (local, tmp_path.as_posix()))
     ]
     assert steps[0] == steps[1]
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftfs.net.tls import Contexts
-from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.testing.ports import HOST, free_ports
+
+if TYPE_CHECKING:
+    from raftfs.server.consensus import PeerTransport
 
 
 def free_address() -> str:
@@ -20,6 +22,8 @@ def peer_transport(
     tls: Contexts | None = None, **more: Any,
 ) -> PeerTransport:  # fmt: skip
     """Return a transport among voting ``members`` (id → address). Without ``uuid``, identities are not checked."""
+    from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster  # Windows has no server
+
     records = tuple(MemberRecord(name, address, f"http://{address}") for name, address in members.items())
     roster = Roster(me=me, uuid=uuid, configuration=Configuration(records))
     return PeerTransport(roster=roster, cluster_id=cluster_id, listen=members[me], tls=tls, **more)

@@ -11,7 +11,7 @@ import secrets
 import subprocess
 import sys
 import threading
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from multiprocessing.connection import Connection, Listener
 from pathlib import Path, PureWindowsPath
 from typing import Any
@@ -55,10 +55,8 @@ def main(arguments: list[str]) -> int:
     os.environ.setdefault("RAFTFS_WORKERS", "1")
     if not any(argument.startswith("tests/") for argument in arguments):
         arguments = [*arguments, *TEST_PATHS]
-    with ExitStack() as stack:
-        listener = stack.enter_context(Listener(("127.0.0.1", 0), authkey=key.encode()))
+    with Listener(("127.0.0.1", 0), authkey=key.encode()) as listener:
         threading.Thread(target=accept_clusters, args=(listener, servers), daemon=True).start()
-        stack.callback(subprocess.run, [WINE, "--stop"], check=True)
         tests = subprocess.Popen(
             [WINE, "-m", "pytest", "-p", "tests.windows.plugin", "-p", "no:cacheprovider", *arguments],
             cwd=ROOT,

@@ -9,7 +9,7 @@ import pytest
 
 from raftfs import Client
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli.terminal.exit_codes import BROKEN_PIPE, USAGE
+from raftfs_cli.terminal.exit_codes import BROKEN_PIPE, FAILURE, USAGE
 from tests.windows.conftest import Run
 
 
@@ -38,7 +38,7 @@ def test_closed_pipe_ends_the_command_quietly(fs: Client, line: str) -> None:
 
 
 def test_doctor_checks_the_cluster(raftfs: Run) -> None:
-    assert b"no problems found" in raftfs("doctor").stdout
+    assert b"the cluster has a single member" in raftfs("doctor", code=FAILURE).stdout
 
 
 @pytest.mark.parametrize(

@@ -150,7 +150,7 @@ def test_name_that_is_invalid_on_windows_is_reported_and_skipped(fs: Client, nam
     with pytest.raises(errors.InvalidPath):
         fs.get(f"/d/deep/{name}", ".")
     assert local_files(".") == ["synced/a", "synced/z", "tree/a", "tree/z"]
-    with pytest.raises(errors.InvalidPath):
+    with pytest.raises(ValueError, match=r"not a valid file name|outside the destination"):  # the latter from fsspec
         fsspec.filesystem("raftfs", endpoints=fs.options.endpoints).get("/d/deep", "fsspec", recursive=True)
     assert fs.get(f"/d/deep/{name}", "other") == 1
     fs.rename(f"/d/deep/{name}", "/d/renamed")

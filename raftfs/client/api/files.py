@@ -612,7 +612,7 @@ class FileOperationsMixin(ListingMixin):
     ) -> AsyncWriter:
         """Conditions are checked now, to save the program's work, and again when the file is closed."""
         selected = check_write_options(kind, options)
-        normal = paths.normalize(path)
+        normal = paths.normalize_target(path)
         existing = await self._stat_or_none(normal, timeout=options.get("timeout"))
         if_match = options.get("if_match")
         if existing is None:

@@ -270,5 +270,6 @@ class WritableTextFile(_AtomicWriteMixin, io.TextIOWrapper):
     closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
     def __init__(self, file: WritableFile, encoding: str, errors: str, newline: str | None) -> None:
-        super().__init__(file, encoding=encoding, errors=errors, newline=newline)
+        # The default would write the line endings of this platform.
+        super().__init__(file, encoding=encoding, errors=errors, newline=newline or "")
         self._below = file

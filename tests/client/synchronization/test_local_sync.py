@@ -6,6 +6,7 @@ import asyncio
 import os
 import random
 import socket
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from raftfs.client.synchronization.remote_sync import diff_since_revision
 from tests.support.stages import quick_first
 
 LARGE_FILE_BYTES = limits.CLIENT_COMPARED_BYTES_MIN + 5
+ODD_NAME = "x[1].txt" if sys.platform == "win32" else "x*[1]?.txt"
 
 
 @pytest.fixture
@@ -33,15 +35,18 @@ def tree(tmp_path: Path) -> Path:
     (top / "a b" / "größe").mkdir(parents=True)
     (top / "empty").mkdir()
     (top / "nothing").touch()
-    (top / "a b" / "größe" / "x*[1]?.txt").write_text("odd")
+    (top / "a b" / "größe" / ODD_NAME).write_text("odd")
     (top / "a b" / "chunks").write_bytes(os.urandom(5_000_000))
     (top / "run").write_text("#!/bin/sh\n")
     (top / "run").chmod(0o755)
-    (top / "link").symlink_to("run")
+    if sys.platform == "win32":
+        (top / "link").touch()
+    else:
+        (top / "link").symlink_to("run")
     return top
 
 
-FILES = ["a b/chunks", "a b/größe/x*[1]?.txt", "link", "nothing", "run"]
+FILES = ["a b/chunks", f"a b/größe/{ODD_NAME}", "link", "nothing", "run"]
 
 
 async def remote_paths(fs: AsyncClient, top: str) -> list[str]:
@@ -71,11 +76,11 @@ async def test_sync_put_and_sync_get_round_trip_a_tree(
 async def test_sync_put_uploads_only_files_that_differ(fs: AsyncClient, folder: str, tree: Path) -> None:
     await fs.sync_put(tree, folder)
     before = {entry.path: entry.revision async for entry in fs.list(folder, recursive=True)}
-    (tree / "a b" / "größe" / "x*[1]?.txt").write_text("ODD")
+    (tree / "a b" / "größe" / ODD_NAME).write_text("ODD")
     (tree / "run").chmod(0o644)
     (tree / "new").write_text("new")
     done = await fs.sync_put(tree, folder)
-    assert (done.added, done.changed) == (["new"], ["a b/größe/x*[1]?.txt", "link", "run"])
+    assert (done.added, done.changed) == (["new"], [f"a b/größe/{ODD_NAME}", "link", "run"])
     after = {entry.path: entry.revision async for entry in fs.list(folder, recursive=True)}
     assert after[f"{folder}/a b/chunks"] == before[f"{folder}/a b/chunks"]
     assert "mode" not in (await fs.stat(f"{folder}/run")).metadata

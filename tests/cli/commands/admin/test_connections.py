@@ -52,7 +52,7 @@ def run(raftfs: Raftfs, cluster: LocalCluster, staging: LocalCluster, monkeypatc
     monkeypatch.setenv("XDG_CONFIG_HOME", str(Path.cwd() / "config"))
     monkeypatch.delenv("RAFTFS_ENDPOINTS")
     values = {"prod": cluster.url, "staging": staging.url}
-    values |= {"prod_token": f"@{cluster.token}", "staging_token": f"@{staging.token}"}
+    values |= {"prod_token": f"@{cluster.token.as_posix()}", "staging_token": f"@{staging.token.as_posix()}"}
 
     def call(line: str) -> CliResult:
         words = shlex.split(line.format(**values))

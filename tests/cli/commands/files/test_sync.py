@@ -23,26 +23,26 @@ from tests.support.clusters import NO_ELECTIONS
 def photos(home: Path) -> Path:
     (home / "photos" / "a").mkdir(parents=True)
     (home / "photos" / "a" / "one.jpg").write_text("one")
-    (home / "photos" / "two *.jpg").write_text("two")
+    (home / "photos" / "two [2].jpg").write_text("two")
     return home / "photos"
 
 
 def test_sync_round_trips_a_directory_and_diff_shows_changes(raftfs: Raftfs, photos: Path, home: Path) -> None:
     done = raftfs("sync", "--dry-run", "photos", "raftfs:/there")
-    assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two *.jpg\n")
+    assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two [2].jpg\n")
     assert raftfs("ls", "/there").code == exit_codes.NOT_FOUND
     done = raftfs("sync", "photos", "raftfs:/there")
-    assert sorted(done.out.splitlines()[:2]) == ["sent /there/a/one.jpg", "sent /there/two *.jpg"]
+    assert sorted(done.out.splitlines()[:2]) == ["sent /there/a/one.jpg", "sent /there/two [2].jpg"]
     assert raftfs("diff", "photos", "raftfs:/there") == CliResult(0, "", "")
 
     (photos / "a" / "one.jpg").write_text("ONE")
-    (photos / "two *.jpg").unlink()
+    (photos / "two [2].jpg").unlink()
     done = raftfs("diff", "raftfs:/there", "photos")
-    assert (done.code, done.out) == (1, "~ a/one.jpg\n- two *.jpg\n")
-    assert raftfs("diff", "photos", "raftfs:/there").out == "~ a/one.jpg\n+ two *.jpg\n"
+    assert (done.code, done.out) == (1, "~ a/one.jpg\n- two [2].jpg\n")
+    assert raftfs("diff", "photos", "raftfs:/there").out == "~ a/one.jpg\n+ two [2].jpg\n"
     done = raftfs("sync", "--delete", "--json", "photos", "raftfs:/there")
     found = json.loads(done.out)
-    assert (found["changed"], found["removed"], found["unchanged"]) == (["a/one.jpg"], ["two *.jpg"], 0)
+    assert (found["changed"], found["removed"], found["unchanged"]) == (["a/one.jpg"], ["two [2].jpg"], 0)
     assert raftfs("sync", "-q", "raftfs:/there", "back").out == ""
     assert (home / "back" / "a" / "one.jpg").read_text() == "ONE"
 
@@ -54,10 +54,10 @@ def test_first_matching_filter_pattern_wins(raftfs: Raftfs, photos: Path) -> Non
     (photos / "a" / "notes.txt").touch()
     assert sent("--include", "*/", "--include=*.jpg", "--exclude", "*") == [
         "would send a/one.jpg",
-        "would send two *.jpg",
+        "would send two [2].jpg",
     ]
-    assert sent("--exclude", "a/", "--include", "*/", "--include=*.jpg", "--exclude=*") == ["would send two *.jpg"]
-    assert sent("--exclude=one.*") == ["would send a/notes.txt", "would send two *.jpg"]
+    assert sent("--exclude", "a/", "--include", "*/", "--include=*.jpg", "--exclude=*") == ["would send two [2].jpg"]
+    assert sent("--exclude=one.*") == ["would send a/notes.txt", "would send two [2].jpg"]
     done = raftfs("sync", "--exclude", "/", "photos", "raftfs:/patterns")
     assert (done.code, done.err) == (exit_codes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
 
@@ -67,12 +67,12 @@ def test_two_way_sync_propagates_changes_in_both_directions(
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
     assert raftfs("sync", "--both", "photos", "raftfs:/both", "--dry-run").out == (
-        "would send a/one.jpg\nwould send two *.jpg\n"
+        "would send a/one.jpg\nwould send two [2].jpg\n"
     )
     done = raftfs("sync", "--both", "photos", "raftfs:/both")
-    assert (done.code, done.out.splitlines()[:2]) == (0, ["sent a/one.jpg", "sent two *.jpg"])
+    assert (done.code, done.out.splitlines()[:2]) == (0, ["sent a/one.jpg", "sent two [2].jpg"])
     (photos / "a" / "one.jpg").unlink()
-    raftfs("put", "photos/two *.jpg", "/both/three.jpg")
+    raftfs("put", "photos/two [2].jpg", "/both/three.jpg")
     lines = raftfs("sync", "--both", "raftfs:/both", "photos").out.splitlines()
     assert lines[:2] == ["fetched three.jpg", "removed a/one.jpg in the store"]
     done = raftfs("sync", "--both", "--delete", "photos", "raftfs:/both")
@@ -135,7 +135,7 @@ def test_sync_between_stores_does_not_send_the_token_to_the_other_store(
         done = raftfs("sync", "--other-token", f"@{other.token}", "raftfs:/photos", there)
         assert done.code == 0, done.err
         assert raftfs("sync", there, "back").code == 0, "the only store that takes part"
-    assert (photos.parent / "back" / "two *.jpg").read_text() == "two"
+    assert (photos.parent / "back" / "two [2].jpg").read_text() == "two"
 
 
 def test_sync_rejects_two_local_directories(raftfs: Raftfs, photos: Path) -> None:
@@ -167,7 +167,7 @@ def test_exclude_from_reads_pattern_files_in_several_encodings(
         (photos / name).touch()
     (home / "patterns").write_bytes("a/ \r\n\r\n# two*\r\n; two*\r\n+ keep.*\r\n*.txt\r\n- #1".encode(encoding))
     done = raftfs("sync", "-n", "--include=größe*", "--exclude-from", "patterns", "photos", "raftfs:/from-file")
-    assert done.out == "would send größe.txt\nwould send keep.txt\nwould send two *.jpg\n"
+    assert done.out == "would send größe.txt\nwould send keep.txt\nwould send two [2].jpg\n"
 
 
 def test_invalid_sync_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path) -> None:
@@ -203,7 +203,7 @@ def test_two_way_sync_does_not_write_through_a_symlink(raftfs: Raftfs, photos: P
     (photos / "a").rename(home / "outside")
     (photos / "a").symlink_to(home / "outside")
     raftfs("sync", "--both", "photos", "raftfs:/linked")
-    raftfs("put", "photos/two *.jpg", "/linked/a/new.jpg")
+    raftfs("put", "photos/two [2].jpg", "/linked/a/new.jpg")
     done = raftfs("sync", "--both", "photos", "raftfs:/linked")
     assert (done.code, "the path contains a symbolic link: a/new.jpg" in done.err) == (exit_codes.FAILURE, True)
     assert os.listdir(home / "outside") == ["one.jpg"]
