@@ -97,9 +97,9 @@ async def test_async_files(fs: AsyncClient, folder: str, mode: Any) -> None:
     await fs.write(folder, b"a")
     async with fs.open(folder, mode) as file:
         pass
-    for _, call in public_calls(file, {"data": b"a", "size": 1, "offset": 0}, without=("close", "abort", "tell")):
+    for name, call in public_calls(file, {"data": b"a", "size": 1, "offset": 0}, without=("close", "abort", "tell")):
         with pytest.raises(ValueError, match="closed"):
-            await call()
+            await (anext(call()) if name == "chunks" else call())
 
 
 async def test_an_error_after_close_is_not_replaced(fs: AsyncClient, blocking: Client, folder: str) -> None:
