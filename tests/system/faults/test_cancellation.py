@@ -180,7 +180,8 @@ async def whole_life_of_a_client(trial: Trial) -> None:
 
     sockets = open_descriptors("socket:")
     await trial.cancel(use)
-    await wait_until_empty(lambda: open_descriptors("socket:") - sockets)
+    # The trial's own client connects when it refreshes its list of members.
+    await wait_until_empty(lambda: open_descriptors("socket:") - sockets - pooled_sockets(trial.fs))
 
 
 # Iterators
@@ -523,6 +524,12 @@ def open_descriptors(prefix: str) -> set[str]:
         with contextlib.suppress(FileNotFoundError):
             targets.add(os.readlink(f"/proc/self/fd/{number}"))
     return {target for target in targets if target.startswith(prefix)}
+
+
+def pooled_sockets(fs: AsyncClient) -> set[str]:
+    transports = fs._transport.get_session().connector._transports
+    numbers = [each.get_extra_info("socket").fileno() for each in transports if not each.is_closing()]
+    return {os.readlink(f"/proc/self/fd/{number}") for number in numbers}
 
 
 def in_use_by(fs: AsyncClient) -> list[Any]:
