@@ -24,7 +24,7 @@ async def upload(request: web.Request) -> web.Response:
 
 @routes.get("/files/{name}", allow_head=False)
 async def download(request: web.Request) -> web.Response:
-    # An open file keeps showing one version, even if somebody replaces it during the download.
+    # An open file keeps showing one version, even if another client replaces it during the download.
     file = await request.app[STORE].open(store_path(request), "rb")
     return web.Response(body=file.chunks(), headers={"Content-Length": str(file.size)})
 

@@ -596,7 +596,7 @@ class _LocalOnlyEntry(NamedTuple):
 
 @dataclass
 class _LocalScan:
-    """What a local directory holds beside the entries of the store, by relative path."""
+    """The entries of a local directory that are not in the store, by relative path."""
 
     extra: dict[str, _LocalOnlyEntry] = field(default_factory=dict)  # directories precede their entries
     hidden: set[str] = field(default_factory=set)  # excluded
