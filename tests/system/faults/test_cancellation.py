@@ -558,7 +558,16 @@ async def wait_until_empty(find: Callable[[], Any]) -> None:
 
 async def stored_leftovers(fs: AsyncClient) -> list[Any]:
     holds = [one for one in await fs.snapshots.list() if one.name.startswith(HOLD_PREFIX)]
-    return [*await fs.leases.list(), *await fs.admin.uploads.list(), *holds]
+    return [*await fs.leases.list(), *holds, *await undeleted_uploads(fs)]
+
+
+async def undeleted_uploads(fs: AsyncClient) -> list[UnfinishedUpload]:
+    """A deletion can overtake the cancelled request that starts the upload, which the leader then aborts in one of its
+    next rounds. An upload that the client has not deleted outlasts this wait."""
+    end_s = time.monotonic() + limits.PRIVATE_UPLOAD_IDLE_S / 4
+    while (uploads := await fs.admin.uploads.list()) and time.monotonic() < end_s:
+        await asyncio.sleep(limits.ABANDONED_UPLOADS_ROUND_S / 4)
+    return uploads
 
 
 @pytest.fixture(scope="module")
