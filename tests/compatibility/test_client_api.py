@@ -25,6 +25,8 @@ from tests.support.repository import ROOT
 HERE = Path(__file__).parent
 FILE_METHODS = {name for names in TASKS.values() for name in names}
 VISIBLE_NAMES = FILE_METHODS | {path.partition(".")[0] for path in namespaces()} | {"options"}
+NOT_GENERATED = {"export_pages", "from_options", "lease", "list", "open", "open_reader", "send_files", "transaction"}
+"""Their recorded signatures alone make no valid override. ``programs/earlier_names.py`` overrides the common ones."""
 
 
 @pytest.mark.parametrize("client", [raftfs.Client, raftfs.AsyncClient])
@@ -97,7 +99,7 @@ def run_pyright(directory: Path) -> dict[tuple[str, int], str]:
 @pytest.mark.parametrize("checker", [run_mypy, run_pyright])
 def test_type_checkers_accept_both_names_and_reject_mistakes(checker, tmp_path: Path) -> None:
     shutil.copytree(HERE / "programs", tmp_path, dirs_exist_ok=True)
-    (tmp_path / "subclasses.py").write_text(subclass_source(new_names().__contains__), encoding="utf-8")
+    (tmp_path / "subclasses.py").write_text(subclass_source(lambda name: name not in NOT_GENERATED), encoding="utf-8")
     expected = {
         (program.name, number)
         for program in tmp_path.glob("*.py")

@@ -40,6 +40,7 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
 from raftfs.client.time_parsing import Moment
 from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.disk.file_attributes import for_new_contents
 from raftfs.errors import (
     AlreadyExists,
@@ -369,7 +370,7 @@ class FileOperationsMixin(ListingMixin):
         ):
             await self._send_delete(encoding.directory_url_path(path), timeout, headers=headers)
 
-    async def remove(
+    async def _remove(
         self,
         path: StorePath,
         *,
@@ -388,12 +389,16 @@ class FileOperationsMixin(ListingMixin):
         """
         headers = encoding.condition_headers(if_match, lease=lease)
         try:
-            await self._remove(path, recursive, headers, timeout)
+            await self._delete_entry(path, recursive, headers, timeout)
         except NotFound:
             if not missing_ok:
                 raise
 
-    async def _remove(self, path: StorePath, recursive: bool, headers: dict[str, str], timeout: float | None) -> None:
+    remove = extended_method(_remove)
+
+    async def _delete_entry(
+        self, path: StorePath, recursive: bool, headers: dict[str, str], timeout: float | None
+    ) -> None:
         try:
             await self._send_delete(encoding.file_url_path(path), timeout, headers=headers)
         except IsADirectory:
@@ -489,13 +494,13 @@ class FileOperationsMixin(ListingMixin):
         )
 
     @overload
-    def open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> Opening[AsyncReader]: ...
+    def _open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> Opening[AsyncReader]: ...
     @overload
-    def open(
+    def _open(
         self, path: StorePath, mode: Literal["wb", "xb", "ab"], **options: Unpack[WriteOptions]
     ) -> Opening[AsyncWriter]: ...
     @overload
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
@@ -505,7 +510,7 @@ class FileOperationsMixin(ListingMixin):
         **options: Unpack[ReadOptions],
     ) -> Opening[AsyncTextReader]: ...
     @overload
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: Literal["w", "wt", "x", "xt", "a", "at"],
@@ -515,7 +520,7 @@ class FileOperationsMixin(ListingMixin):
         **options: Unpack[WriteOptions],
     ) -> Opening[AsyncTextWriter]: ...
 
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: BinaryMode | TextMode = "r",
@@ -563,6 +568,8 @@ class FileOperationsMixin(ListingMixin):
             return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
 
         return Opening(open_file)
+
+    open = extended_method(_open)
 
     async def _reader_for(self, path: StorePath, options: dict[str, Any]) -> AsyncReader:
         """Go through the earlier method if it takes these options, because a subclass may have overridden it."""

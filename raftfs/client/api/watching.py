@@ -18,6 +18,7 @@ from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.options import check_duration
+from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import BadAnswer, DeadlineExceeded, NoSuchRoute
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.outgoing.sessions import NodeResponse
@@ -125,7 +126,7 @@ class WatchMixin(ListingMixin):
             await History(self).bookmark(found := Bookmark(revision=revision))
             return found
 
-    def watch(
+    def _watch(
         self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
     ) -> AsyncWatch:
         """Watch a path and everything below it. The iterator yields each change exactly once and in order, as it
@@ -147,6 +148,8 @@ class WatchMixin(ListingMixin):
         if timeout is not None:
             check_duration("timeout", timeout)
         return AsyncWatch(partial(self._watch_with_bookmarks, path), since, timeout)
+
+    watch = extended_method(_watch)
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False

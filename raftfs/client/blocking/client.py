@@ -33,6 +33,7 @@ from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.compatibility.earlier_methods import add_method, earlier_name
 from raftfs.compatibility.earlier_names import EarlierBlockingNames
+from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Bookmark, Entry
 from raftfs.paths import StorePath
 from raftfs.revisions import StoreRevision
@@ -174,7 +175,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     append = blocking_method(AsyncClient.append)
     mkdir = blocking_method(AsyncClient.mkdir)
     rmdir = blocking_method(AsyncClient.rmdir)
-    remove = blocking_method(AsyncClient.remove)
+    remove = extended_method(blocking_method(AsyncClient._remove))
     rename = blocking_method(AsyncClient.rename)
     copy = blocking_method(AsyncClient.copy)
     compose = blocking_method(AsyncClient.compose)
@@ -193,10 +194,12 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     walk = iterator_method(AsyncClient.walk)
 
     @with_docstring_of(AsyncClient.watch)
-    def watch(
+    def _watch(
         self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None, timeout: float | None = None
     ) -> Watch:
         return Watch(self._run_on_loop, self._get_runtime().client.watch(path, since=since, timeout=timeout))
+
+    watch = extended_method(_watch)
 
     @earlier_name
     @with_docstring_of(AsyncClient.iterdir)
@@ -204,9 +207,9 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         return self.list(path)
 
     @overload
-    def open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> ReadableFile: ...
+    def _open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> ReadableFile: ...
     @overload
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: Literal["wb", "xb", "ab"],
@@ -215,9 +218,9 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         **options: Unpack[WriteOptions],
     ) -> WritableFile: ...
     @overload
-    def open(self, path: StorePath, mode: ReadWriteMode, **options: Unpack[WriteOptions]) -> ReadWriteFile: ...
+    def _open(self, path: StorePath, mode: ReadWriteMode, **options: Unpack[WriteOptions]) -> ReadWriteFile: ...
     @overload
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
@@ -228,7 +231,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         **options: Unpack[ReadOptions],
     ) -> io.TextIOWrapper: ...
     @overload
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: Literal["w", "wt", "x", "xt", "a", "at"],
@@ -241,7 +244,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     ) -> WritableTextFile: ...
 
     @with_docstring_of(AsyncClient.open)
-    def open(
+    def _open(
         self,
         path: StorePath,
         mode: BinaryMode | TextMode | ReadWriteMode = "r",
@@ -283,6 +286,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         if "b" in mode:
             return writable
         return WritableTextFile(writable, encoding_for_append(encoding) if writer.tell() else encoding, errors, newline)
+
+    open = extended_method(_open)
 
     @with_docstring_of(AsyncClient.lease)
     @contextmanager

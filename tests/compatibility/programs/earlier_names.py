@@ -1,12 +1,15 @@
 """A program for release 0.3.0, for type checkers."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor
-from typing import Any, Protocol, assert_type
+from contextlib import contextmanager
+from pathlib import PurePosixPath
+from typing import Any, Protocol, Self, assert_type
 
 import raftfs
-from raftfs import AsyncClient, Bucket, Client, Entry, ShareEntry, SnapshotEntry, SyncSummary, VersionList
+from raftfs import AsyncClient, Bucket, Client, Entry, ShareEntry, SnapshotEntry, SyncSummary, Transaction, VersionList
+from raftfs.client import HeldLease, Options
 
 
 class HasSnapshots(Protocol):
@@ -20,6 +23,41 @@ class Audited(Client):
 
     def buckets(self, *, timeout: float | None = None) -> list[Bucket]:
         return Client.buckets(self, timeout=timeout)
+
+
+class Scoped(Client):
+    @classmethod
+    def from_options(cls, options: Options) -> Self:
+        return super().from_options(options)
+
+    @contextmanager
+    def lease(
+        self, name: str, *, ttl_s: float = 10, holder: str | None = None, timeout: float | None = None
+    ) -> Iterator[HeldLease]:
+        with super().lease(f"app-{name}", ttl_s=ttl_s, holder=holder, timeout=timeout) as lease:
+            yield lease
+
+    @contextmanager
+    def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
+        with super().transaction(lease=lease, timeout=timeout) as tx:
+            yield tx
+
+    def open(
+        self,
+        path: str | PurePosixPath,
+        mode: Any = "r",
+        *,
+        encoding: str = "utf-8",
+        errors: str = "strict",
+        newline: str | None = None,
+        parents: bool = False,
+        lease: HeldLease | None = None,
+        seekable: bool | None = None,
+    ) -> Any:
+        return super().open(path, mode, parents=True)
+
+    def list(self, path: str | PurePosixPath = "/", **options: Any) -> Iterator[Entry]:
+        return super().list(path, **options)
 
 
 def blocking(fs: Client, pool: Executor) -> HasSnapshots:
@@ -38,6 +76,9 @@ def blocking(fs: Client, pool: Executor) -> HasSnapshots:
     fs.token_craete("ci")  # rejected
     fs.token_create("ci", expires=60)  # rejected
     fs.history(5)  # rejected
+    fs.remove("/a", recursiv=True)  # rejected
+    fs.watch("/a", sinse=1)  # rejected
+    fs.open("/a", "rb").wriet(b"")  # rejected
     return fs
 
 
