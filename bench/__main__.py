@@ -53,7 +53,7 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
     ("--copied", int, 2000, "objects in the smaller of the two stores that are copied", ("recovery",)),
     ("--slow-clients", int, 1000, "uploads and downloads of 10 KB/s each", ("slow_clients",)),
     ("--slow-seconds", float, 30.0, "time until the slow transfers complete at full speed", ("slow_clients",)),
-    ("--overload-seconds", float, 15.0, "duration of each overload", ("overload",)),
+    ("--overload-seconds", float, 25.0, "duration of each overload", ("overload",)),
     ("--time-limit", float, math.inf, "seconds for the whole run; rounds after the first are skipped to meet it", ()),
 )
 
