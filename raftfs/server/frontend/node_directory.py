@@ -32,6 +32,7 @@ log = logging.getLogger(__name__)
 _LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
 _LEADER_REFRESH_S: Final = 10.0  # between searches for the leader and the members
 _LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
+_LATE_QUERIES_MAX: Final = 8  # for each node
 
 
 class _MemberAddress(msgspec.Struct):
@@ -61,12 +62,14 @@ class _NodeStats:
         self.is_foreign = False  # its address leads to another cluster
         self.reads_in_flight = 0  # reads still waiting for response headers
         self.latency_s = 0.0  # of the last leader query
-        self.late_query: asyncio.Task[LeaderQueryResponse | None] | None = None  # a query that outlived its round
+        self.late_queries: set[asyncio.Task[LeaderQueryResponse | None]] = set()  # they have outlived their rounds
 
     def continue_query(self, query: asyncio.Task[LeaderQueryResponse | None]) -> None:
-        """Let ``query`` finish in the background, unless an earlier one is still running."""
-        if self.late_query is None or self.late_query.done():
-            self.late_query = query
+        """Let ``query`` finish in the background, unless too many are running. Cancelling it closes its connection, and
+        a TLS handshake for each search can take all the CPU time of a node that is slow already."""
+        if len(self.late_queries) < _LATE_QUERIES_MAX:
+            self.late_queries.add(query)
+            query.add_done_callback(self.late_queries.discard)
         else:
             query.cancel()
 
@@ -117,7 +120,7 @@ class NodeDirectory:
         if not members:
             return
         for url in self._nodes.keys() - members - self._configured:
-            if (query := self._nodes.pop(url).late_query) is not None:
+            for query in self._nodes.pop(url).late_queries:
                 query.cancel()
 
     def is_allowed_url(self, url: str) -> bool:
@@ -222,7 +225,7 @@ class NodeDirectory:
         if self._search is not None and not self._search.done():
             self._search.cancel()
             await asyncio.gather(self._search, return_exceptions=True)
-        late = [node.late_query for node in self._nodes.values() if node.late_query is not None]
+        late = [query for node in self._nodes.values() for query in node.late_queries]
         for task in late:
             task.cancel()
         await asyncio.gather(*late, return_exceptions=True)
@@ -289,9 +292,9 @@ class NodeDirectory:
                 [query], timeout=self.adaptive_timeout.load_adjusted_timeout_s(limits.PROBE_S_MAX) + node.latency_s
             )
         except asyncio.CancelledError:
-            if url in self._configured or self._is_closed or self._nodes.get(url) is not node:
+            if self._is_closed or self._nodes.get(url) is not node:
                 query.cancel()
-            else:  # the response shows whether the address still belongs to this cluster
+            else:  # the response also shows whether the address still belongs to this cluster
                 node.continue_query(query)
             raise
         if query.done():

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from aiohttp import web
+
 from raftfs.server.frontend import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 from tests.support.scripted_server import ScriptedServer
@@ -43,6 +47,42 @@ async def test_frontend_reads_only_from_configured_nodes_and_current_members() -
             second.leader_info = None
             assert await directory.find_leader() == first.url
             assert readable_nodes(directory) == {first.url}
+        finally:
+            await directory.close()
+            await upstream.close()
+
+
+class SlowServer(ScriptedServer):
+    """Responds only when the test lets it, and records the connections of its clients."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.peers = set()
+        self.has_request = asyncio.Event()
+        self.may_respond = asyncio.Event()
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self.peers.add(request.transport.get_extra_info("peername"))
+        self.has_request.set()
+        await self.may_respond.wait()
+        return await super()._handle(request)
+
+
+async def test_searches_that_end_before_a_slow_leader_responds_keep_its_connection() -> None:
+    async with SlowServer() as leader, ScriptedServer() as follower:
+        upstream = Upstream()
+        directory = NodeDirectory(upstream, [leader.url, follower.url])
+        try:
+            for server in (leader, follower):
+                report(server, leader, [leader, follower])
+            for _ in range(3):
+                leader.has_request.clear()
+                leader.may_respond.clear()
+                assert await directory.find_leader(suspect=leader.url) == leader.url
+                await asyncio.wait_for(leader.has_request.wait(), 10)
+                leader.may_respond.set()
+                await asyncio.gather(*directory._nodes[leader.url].late_queries)
+            assert len(leader.peers) == 1
         finally:
             await directory.close()
             await upstream.close()
