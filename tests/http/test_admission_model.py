@@ -171,6 +171,27 @@ def test_overload_is_noticed_although_requests_are_rare() -> None:
     simulate(main)
 
 
+def test_very_slow_cluster_finishes_admitted_requests_within_five_seconds() -> None:
+    async def main() -> None:
+        server = Server(3, MEDIUM)
+        await server.offer(15, 25)
+        await server.drain()
+        assert max(call.latency_s for call in server.completed()[-30:]) < 5
+
+    simulate(main)
+
+
+def test_owner_who_sends_far_less_outlasts_a_sudden_slowdown() -> None:
+    async def main() -> None:
+        server = Server(500, SMALL)
+        asyncio.get_running_loop().call_later(6, setattr, server, "per_s", 50)
+        await asyncio.gather(server.offer(1000, 16), server.offer(2, 16, lambda: "quiet"))
+        await server.drain()
+        assert {call.owner for call in server.rejected} == {"busy"}
+
+    simulate(main)
+
+
 def test_window_follows_a_cluster_that_becomes_slow() -> None:
     async def main() -> None:
         server = Server(300, SMALL)

@@ -29,6 +29,7 @@ OwnerQueue: TypeAlias = OrderedDict[Ticket, None]
 
 _WARNING_INTERVAL_S: Final = 60.0
 _HOPELESS_COUNT_MIN: Final = 4  # enough to tell an owner who sends little from the others
+_FAR_LESS_FACTOR: Final = 10
 
 
 class ClassQueue:
@@ -83,7 +84,8 @@ class ClassQueue:
         client that is rejected at once sends the next one at once."""
         if self._is_cheap or not self._detector.is_overloaded:
             return False
-        return len(self.owners[newest.owner]) > max(_HOPELESS_COUNT_MIN, self.window.size)
+        # With the smaller size, the queue would be too short to tell a busy owner from one who sends little.
+        return len(self.owners[newest.owner]) > max(_HOPELESS_COUNT_MIN, self.window.size(is_strained=False))
 
     def move_possible_downloads(self, owner: str, target: ClassQueue) -> None:
         """Let an owner's waiting requests wait in ``target`` instead, if their responses may be long."""
@@ -170,12 +172,15 @@ class ClassQueue:
         self._admit_up_to_capacity()
         # The shortest queues come first, in case the window has capacity for only some of the overdue requests.
         queues = sorted(self.owners.values(), key=len)
-        light_count_max = max(1, len(queues[-1]) // 2) if queues else 0
+        longest_count = len(queues[-1]) if queues else 0
         for waiting in queues:
-            self._end_long_waits(waiting, now_s, sends_little=len(waiting) <= light_count_max)
+            self._end_long_waits(waiting, now_s, longest_count)
 
-    def _end_long_waits(self, waiting: OwnerQueue, now_s: float, *, sends_little: bool) -> None:
-        """An owner who ``sends_little`` is not the cause of an overload, and may wait longer for its turn."""
+    def _end_long_waits(self, waiting: OwnerQueue, now_s: float, longest_count: int) -> None:
+        """An owner who sends little is not the cause of an overload, and may wait longer for its turn. One who sends
+        far less also outlasts the seconds without turns after the cluster has suddenly slowed down."""
+        sends_little = len(waiting) <= max(1, longest_count // 2)
+        sends_far_less = len(waiting) <= longest_count // _FAR_LESS_FACTOR
         wait_s = self._overloaded_wait_s if self._detector.is_overloaded and not sends_little else BURST_WAIT_S
         queued_before_s = now_s - wait_s
         if self._impatient_count:
@@ -185,7 +190,7 @@ class ClassQueue:
         for ticket in overdue:
             if ticket.on_decided is None:  # an earlier decision has ended its wait
                 continue
-            if self._detector.is_overloaded:
+            if self._detector.is_overloaded and not sends_far_less:
                 self.decide(ticket, admit=False)
             elif not (self._detector.is_strained or self.window.is_at_maximum):
                 self.decide(ticket, admit=True)  # long transfers and slow links need a larger window than they earn

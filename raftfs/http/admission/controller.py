@@ -197,6 +197,8 @@ def _stated_timeout_s(headers: Headers) -> float:
 
 
 def _is_short_range(header: str) -> bool:
+    if not header:
+        return False
     first, _, last = header.removeprefix("bytes=").partition("-")
     try:
         return int(last) - int(first or 0) < BUFFERED_BODY_BYTES_MAX

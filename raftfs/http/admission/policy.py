@@ -16,8 +16,9 @@ _MEDIUM_WRITE_LATENCY_S: Final = FRAMED_WINDOW_S * 0.7
 
 
 class ClassTraits(NamedTuple):
-    """How many requests of a class may be in progress: as many as complete within ``latency_s``, but always ``least``,
-    and never more than ``most``. ``is_cheap``: rejecting one costs nearly as much as serving it."""
+    """How many requests of a class may be in progress: as many as complete within ``latency_s``, but always ``least``
+    (or half of that, if they are very slow), and never more than ``most``. ``is_cheap``: rejecting one costs nearly as
+    much as serving it."""
 
     description: str
     least: int

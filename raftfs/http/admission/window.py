@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import Final
 
 from raftfs.http.admission.policy import ClassTraits
 from raftfs.http.admission_ticket import Ticket
@@ -11,9 +12,13 @@ from raftfs.limits import (
     ADMISSION_COUNTED_S,
     ADMISSION_COUNTED_STRAINED_S,
     ADMISSION_LATENCY_S,
+    ADMISSION_SLOW_S,
     SLOW_CLIENT_BLOCK_BYTES,
 )
 from raftfs.workers import per_worker
+
+_PLACES_MIN: Final = 2  # one request arrives while another is committed
+_RISE_PLACES: Final = 0.25  # less than a whole one, because latency shows the effect only seconds later
 
 
 class Window:
@@ -27,6 +32,7 @@ class Window:
 
     def __init__(self, traits: ClassTraits) -> None:
         self._least = traits.least
+        self._strained_least = float(traits.least)  # falls to half of ``_least`` while requests are very slow
         self._most = max(traits.least, per_worker(traits.most))
         self._latency_s = traits.latency_s
         self._fastest_s = math.inf  # of the requests since the window was last empty
@@ -39,12 +45,14 @@ class Window:
         self._slow_starters: set[Ticket] = set()  # those in ``running`` that have added a place
 
     def __repr__(self) -> str:
-        return f"<Window, {self._counted} of {self.size:.0f}>"
+        return f"<Window, {self._counted} of {self.size(is_strained=False):.0f}>"
 
-    @property
-    def size(self) -> float:
+    def size(self, is_strained: bool) -> float:
         earned = self._completions * self._target_latency_s / ADMISSION_LATENCY_S
-        return min(max(earned, self._least), self._most)
+        return min(max(earned, self._floor(is_strained)), self._most)
+
+    def _floor(self, is_strained: bool) -> float:
+        return self._strained_least if is_strained else self._least
 
     @property
     def _target_latency_s(self) -> float:
@@ -61,13 +69,13 @@ class Window:
         return len(self.running) - self._waiting_for_clients
 
     def has_capacity(self, now_s: float, is_strained: bool) -> bool:
-        if len(self.running) < self._least:
+        if len(self.running) < self._floor(is_strained):
             return True
         self._completions *= math.exp((self._decayed_s - now_s) / ADMISSION_LATENCY_S)
         self._decayed_s = now_s
-        if len(self.running) >= self.size and now_s - self._recounted_s >= ADMISSION_CHECK_S:
+        if len(self.running) >= self.size(is_strained) and now_s - self._recounted_s >= ADMISSION_CHECK_S:
             self.recount(now_s, is_strained, is_loop_busy=True)
-        return self._counted < self.size
+        return self._counted < self.size(is_strained)
 
     def add(self, ticket: Ticket, now_s: float) -> None:
         ticket.is_admitted = True
@@ -85,8 +93,16 @@ class Window:
             latency_s = now_s - ticket.since_s
             self._completions += ADMISSION_LATENCY_S / max(latency_s, ADMISSION_LATENCY_S)
             self._fastest_s = min(self._fastest_s, latency_s)
+            self._adjust_strained_least((ticket.waited_s or 0.0) + latency_s)
         if not self.running:
             self._fastest_s = math.inf
+
+    def _adjust_strained_least(self, total_s: float) -> None:
+        """A very slow cluster needs many requests for its batching, but must finish them within seconds."""
+        if total_s > ADMISSION_SLOW_S:
+            self._strained_least = max(self._strained_least - 1, self._least // 2, _PLACES_MIN)
+        else:
+            self._strained_least = min(self._strained_least + _RISE_PLACES, self._least)
 
     def recount(self, now_s: float, is_strained: bool, *, is_loop_busy: bool) -> None:
         """Decide which requests have a place. On a busy event loop every transfer seems to wait for its client, so
