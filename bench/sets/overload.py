@@ -42,6 +42,7 @@ _MIB: Final = 1024 * _KIB
 _LOAD_FACTOR: Final = 5
 _THROTTLED_SHARE: Final = 0.1
 _CAPACITY_S: Final = 8.0  # a shorter phase mostly measures new connections and the machine's free memory
+_REPETITIONS: Final = 3  # of medium requests, whose results are nearest to the target and vary most
 _AFTERWARDS_S: Final = 6.0  # for which latency is watched after the load
 _QUIET_PER_S: Final = 2.0
 _QUIET_SHARE_MAX: Final = 0.1  # of the capacity
@@ -94,19 +95,23 @@ def measure(run: Run) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     plans = [(workload, name) for workload in _WORKLOADS for name in (RAFTFS, _PEER)]
     plans += [(_MEDIUM_PUT, name) for name in _SYSTEMS if name not in (RAFTFS, _PEER, _WITH_TLS)]
-    plans.append((Workload("Put 1 MiB", "PUT", _MIB), _WITH_TLS))  # enough to fill the buffers of a connection
+    # 1 MiB fills the buffers of a connection. With more clients, throttled nodes would serve none within its timeout.
+    plans.append((Workload("Put 1 MiB", "PUT", _MIB, clients_max=8), _WITH_TLS))
     for _ in run.rounds(1):
         run.result.rounds = 1
         for is_throttled, (workload, name) in itertools.product((False, True), plans):
             label = f"{workload.name}, {name}{', throttled' if is_throttled else ''}"
             if is_throttled and name == _PEER:  # its storage cannot be throttled without its HTTP server
                 continue
-            if re.search(run.options.only, label):
+            if not re.search(run.options.only, label):
+                continue
+            is_repeated = name == RAFTFS and workload.size == _MEDIUM_PUT.size
+            for _ in range(_REPETITIONS if is_repeated else 1):
                 _measure_and_record(run, label, workload, name, is_throttled)
 
 
 def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_throttled: bool) -> None:
-    directory = run.subdirectory(str(len(run.result.rows)))
+    directory = run.subdirectory("servers")
     with _on_cores_of_servers():
         stack = ExitStack()
         system = stack.enter_context(_SYSTEMS[name](directory))
