@@ -181,6 +181,17 @@ def test_very_slow_cluster_finishes_admitted_requests_within_five_seconds() -> N
     simulate(main)
 
 
+def test_rare_medium_writes_do_not_pile_up_on_a_very_slow_cluster() -> None:
+    async def main() -> None:
+        server = Server(0.5, MEDIUM)
+        await server.offer(2.5, 120)
+        await server.drain()
+        assert server.working_max <= 32
+        assert max(call.latency_s for call in server.completed()[-10:]) < 12
+
+    simulate(main)
+
+
 def test_owner_who_sends_far_less_outlasts_a_sudden_slowdown() -> None:
     async def main() -> None:
         server = Server(500, SMALL)

@@ -32,9 +32,10 @@ class Window:
 
     def __init__(self, traits: ClassTraits) -> None:
         self._least = traits.least
-        self._strained_least = float(traits.least)  # falls to half of ``_least`` while requests are very slow
+        self._strained_least = float(traits.least)  # falls to a quarter of ``_least`` while requests are very slow
         self._most = max(traits.least, per_worker(traits.most))
         self._latency_s = traits.latency_s
+        self._keeps_place = traits.keeps_place
         self._fastest_s = math.inf  # of the requests since the window was last empty
         self.running: set[Ticket] = set()
         self._counted = 0  # tickets in ``running`` that have a place
@@ -100,7 +101,7 @@ class Window:
     def _adjust_strained_least(self, total_s: float) -> None:
         """A very slow cluster needs many requests for its batching, but must finish them within seconds."""
         if total_s > ADMISSION_SLOW_S:
-            self._strained_least = max(self._strained_least - 1, self._least // 2, _PLACES_MIN)
+            self._strained_least = max(self._strained_least - 1, self._least // 4, _PLACES_MIN)
         else:
             self._strained_least = min(self._strained_least + _RISE_PLACES, self._least)
 
@@ -120,7 +121,7 @@ class Window:
                 waits_for_client = ticket.transfer.is_waiting and (has_stopped or not is_loop_busy)
                 if waits_for_client and has_stopped and not is_strained and age_s < ADMISSION_LATENCY_S:
                     self._grow_for_slow_client(ticket)
-            ticket.is_counted = age_s < counted_s and not waits_for_client
+            ticket.is_counted = (self._keeps_place or age_s < counted_s) and not waits_for_client
             self._counted += ticket.is_counted
             self._waiting_for_clients += waits_for_client
 

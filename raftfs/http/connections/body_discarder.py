@@ -11,27 +11,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
-from raftfs.limits import ADMISSION_CHECK_S, BODY_PIECE_BYTES_MAX, LINGER_S_MAX, REJECTED_BODY_S_MAX
+from raftfs.limits import BODY_PIECE_BYTES_MAX, LINGER_S_MAX, REJECTED_BODY_S_MAX
 
 
 @cache
 def _untouched_buffer() -> mmap.mmap:
     return mmap.mmap(-1, BODY_PIECE_BYTES_MAX)
-
-
-def pause_after_rejection(transport: asyncio.Transport) -> None:
-    """Read an idle connection's next request together with those of the other rejected ones. Rejecting them in a batch,
-    with their bodies already received, takes less CPU time. A TLS connection would continue to read anyway."""
-    if transport.is_closing() or transport.get_extra_info("sslcontext") is not None:
-        return
-
-    def resume() -> None:
-        if not transport.is_closing():
-            transport.resume_reading()
-
-    transport.pause_reading()
-    loop = asyncio.get_running_loop()
-    loop.call_later(ADMISSION_CHECK_S - loop.time() % ADMISSION_CHECK_S, resume)
 
 
 class BodyDiscarder:

@@ -23,7 +23,7 @@ from raftfs.http.admission_ticket import Ticket
 from raftfs.http.body import RequestBody
 from raftfs.http.body_collector import BodyCollector
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
-from raftfs.http.connections.body_discarder import BodyDiscarder, pause_after_rejection
+from raftfs.http.connections.body_discarder import BodyDiscarder
 from raftfs.http.connections.excess_connections import ExcessConnections
 from raftfs.http.connections.half_closed import READ_METHODS, has_stopped_sending, wrap_with_disconnect_probe
 from raftfs.http.connections.incoming_body import IncomingBody
@@ -305,8 +305,6 @@ class HttpConnection(asyncio.Protocol):
         if not discarder.missing_bytes:
             discarder.close()
             self._discarder = None
-            if not self._buffer and self._transport is not None:
-                pause_after_rejection(self._transport)
             self.write_response(Overloaded.status, b"")  # it has been sent; this continues with the next request
 
     def take_ticket(self) -> Ticket | None:
