@@ -41,6 +41,7 @@ _KIB: Final = 1024
 _MIB: Final = 1024 * _KIB
 _LOAD_FACTOR: Final = 5
 _THROTTLED_SHARE: Final = 0.1
+_THROTTLED_SHARE_FOR_CHUNKS: Final = 0.15  # leaves a tenth of the capacity for such puts; 0.1 leaves a twentieth
 _CAPACITY_S: Final = 8.0  # a shorter phase mostly measures new connections and the machine's free memory
 _REPETITIONS: Final = 3  # of medium requests, whose results are nearest to the target and vary most
 _AFTERWARDS_S: Final = 6.0  # for which latency is watched after the load
@@ -118,7 +119,9 @@ def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_
     with stack, _on_core_of_generator():
         stored = uvloop.run(_prepare(system, workload, factory := ObjectFactory(workload.size)))
         requests = _Requests(system, workload, factory, stored)
-        with throttled(system.storage_pids, _THROTTLED_SHARE) if is_throttled else nullcontext():
+        writes_chunks = workload.method == "PUT" and workload.size >= _MEDIUM_PUT.size
+        share = _THROTTLED_SHARE_FOR_CHUNKS if writes_chunks else _THROTTLED_SHARE
+        with throttled(system.storage_pids, share) if is_throttled else nullcontext():
             values = uvloop.run(_overload(run, system, requests, min(run.options.clients, workload.clients_max)))
     shutil.rmtree(directory)
     os.sync()
