@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import signal
+import statistics
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -310,7 +311,9 @@ class Nemesis:
         return await self._step_clocks({node: rng.choice(CLOCK_STEPS_S)}, fault)
 
     async def _step_all_clocks(self, node: str, fault: Fault, rng: random.Random) -> str:
-        return await self._step_clocks({other: rng.choice(CLOCK_STEPS_S) for other in self._servers.nodes}, fault)
+        steps = {other: rng.choice(CLOCK_STEPS_S) for other in self._servers.nodes}
+        self._full_store.note_cluster_time_step(statistics.median(steps.values()))
+        return await self._step_clocks(steps, fault)
 
     async def _step_clocks(self, steps: dict[str, int], fault: Fault) -> str:
         for node, ahead_s in steps.items():

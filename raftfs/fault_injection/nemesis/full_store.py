@@ -15,7 +15,7 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.errors import NotFound, RaftfsError, StorageFull
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
-from raftfs.limits import PACK_BYTES_MAX
+from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS, PACK_BYTES_MAX
 
 _FREE_BYTES: Final = 128 * 1024 * 1024
 _WRITTEN_BYTES_MIN: Final = PACK_BYTES_MAX // 3  # with free space, the newest pack is repacked from a quarter on
@@ -33,13 +33,20 @@ class _StepFailed(Exception):
 
 
 class _PruningPaused(Exception):
-    """A clock fault has put the cluster's stored time ahead, so by design no history is deleted for some minutes."""
+    """A clock fault has moved the cluster's time, so by design no history is deleted for some minutes."""
 
 
 class FullStoreFault:
     def __init__(self, servers: ServerProcesses) -> None:
         self._servers = servers
         self.complaints: list[str] = []
+        self._pruning_paused_until_s = 0.0
+
+    def note_cluster_time_step(self, step_s: float) -> None:
+        """The nodes then distrust their time for a while. After a step backwards, their status does not show that."""
+        if abs(step_s) * 1000 > CLOCK_WRONG_MS:
+            until_s = time.monotonic() + min(abs(step_s), CLOCK_PROVED_S)
+            self._pruning_paused_until_s = max(self._pruning_paused_until_s, until_s)
 
     async def run(self, rng: random.Random) -> str:
         directory = f"/ballast-{rng.getrandbits(32):08x}"
@@ -86,7 +93,7 @@ class FullStoreFault:
         """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
         history of other clients' large files also frees space, even if deleting the small files frees none."""
         if (found := self._servers.pack_file_usage_bytes(node)) > goal:
-            if (await fs.admin.cluster.status()).time_ahead_ms:
+            if time.monotonic() < self._pruning_paused_until_s or (await fs.admin.cluster.status()).time_ahead_ms:
                 raise _PruningPaused
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 
