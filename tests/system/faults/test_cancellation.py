@@ -565,7 +565,7 @@ async def undeleted_uploads(fs: AsyncClient) -> list[UnfinishedUpload]:
     """A deletion can overtake the cancelled request that starts the upload, which the leader then aborts in one of its
     next rounds. An upload that the client has not deleted outlasts this wait."""
     end_s = time.monotonic() + limits.PRIVATE_UPLOAD_IDLE_S / 4
-    while (uploads := await fs.admin.uploads.list()) and time.monotonic() < end_s:
+    while (uploads := await fs.admin.uploads.list()) and time.monotonic() < end_s:  # noqa: ASYNC110
         await asyncio.sleep(limits.ABANDONED_UPLOADS_ROUND_S / 4)
     return uploads
 
