@@ -26,8 +26,9 @@ class Window:
     then take about that long on a saturated cluster, whatever its speed. If they are faster, the window grows with
     each round of responses.
 
-    A request gives up its place while it waits for its client, and for good if it runs long. Slow clients, huge
-    transfers and stuck requests therefore cannot block a class. ``is_strained``: see ``OverloadDetector``.
+    A request gives up its place while it waits for its client, and for good if it runs long, unless its class
+    ``keeps_place``. Slow clients, huge transfers and stuck requests therefore cannot block a class. ``is_strained``:
+    see ``OverloadDetector``.
     """
 
     def __init__(self, traits: ClassTraits) -> None:
