@@ -72,3 +72,5 @@ class Since:
     UNKNOWN_CLAIMS: Final = 6  # a sign-in spares the personal keys that depend on them
     USERS: Final = 6  # also access policies
     VERSION_IDS: Final = 6
+
+    POLICY_RULES: Final = 7  # access policies that deny, or that depend on the user's name; grants with a wildcard

@@ -428,6 +428,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         # See ``storage.copied_rows``.
         "CREATE TABLE copied_without_ids (path TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID",
     ),
+    # See ``access.policies``. It is MessagePack, and NULL for a policy that has only plain grants.
+    7: ("ALTER TABLE access_policy ADD COLUMN rules BLOB",),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
