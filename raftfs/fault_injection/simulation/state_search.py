@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import DataTooNew
 from raftfs.fault_injection.checkers.invariants import Violation
@@ -37,6 +38,8 @@ _NEWEST_RULES: Final = replace(
     keeping_rows_per_prune=12,
 )
 _RULES: Final = {**RULES, FORMAT_VERSION: _NEWEST_RULES}
+_FIRST_FORMAT: Final = Since.KEPT_VERSIONS - 1
+"""A run starts before the last change of how versions are stored, so that it covers their migration."""
 
 
 class StateSearch:
@@ -77,7 +80,7 @@ class StateSearch:
             self._machine.close()
 
     def _open_machine(self) -> StateMachine:
-        machine = StateMachine(self._path, version=FORMAT_VERSION - 1, formats=_RULES, packs=PackSizeLimits(1, 4096))
+        machine = StateMachine(self._path, version=_FIRST_FORMAT, formats=_RULES, packs=PackSizeLimits(1, 4096))
         self._plant(machine)
         return machine
 
@@ -96,7 +99,7 @@ class StateSearch:
 
     def _apply_and_roll_back(self, envelope: c.Envelope) -> None:
         """Apply an entry that fails at its end, as on a full disk. It must leave nothing in the caches."""
-        switches = [c.SwitchFormat(active, FORMAT_VERSION + 1) for active in (FORMAT_VERSION - 1, FORMAT_VERSION)]
+        switches = [c.SwitchFormat(active, FORMAT_VERSION + 1) for active in (_FIRST_FORMAT, FORMAT_VERSION)]
         entry = [envelope, *(c.Envelope(one, self._now_ms) for one in switches)]
         with suppress(DataTooNew):
             self._machine.apply(self._machine.applied_index + 1, 1, [*map(c.encode, entry)])

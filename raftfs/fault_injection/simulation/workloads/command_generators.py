@@ -145,7 +145,7 @@ class CommandSource:
         return self.pick(self.file(), *kept)
 
     def is_new_option_set(self) -> bool:
-        """Draw a flag that the previous format would reject."""
+        """Draw a flag that an earlier format would reject."""
         return self.reader.applied_position().format == FORMAT_VERSION and not self.often()
 
     def retention(self) -> Retention:
