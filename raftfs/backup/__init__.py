@@ -14,6 +14,7 @@ from pathlib import Path
 from raftfs.backup.create import create, create_tar, create_tar_file
 from raftfs.backup.file_restore import Existing
 from raftfs.backup.manifest import Info
+from raftfs.backup.report import send_report
 from raftfs.backup.restore import restore, restore_paths, restore_secrets
 from raftfs.backup.result import Created, Restored
 from raftfs.backup.retention import Policy, Pruned, list_backups, prune
@@ -40,6 +41,7 @@ __all__ = [
     "restore",
     "restore_paths",
     "restore_secrets",
+    "send_report",
     "verify",
 ]
 

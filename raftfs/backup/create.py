@@ -32,6 +32,7 @@ async def create(
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     full: bool = False,
+    defer_report: Path | None = None,
 ) -> Created:
     """Add a point-in-time backup of a cluster to a backup directory, which is created if necessary. It holds the
     files, their versions and locks, the snapshots and the configuration.
@@ -46,6 +47,7 @@ async def create(
     - ``report``: a progress callback, called with ``raftfs.client.Progress``.
     - ``concurrency``: the number of parallel downloads.
     - ``full``: compare all paths, and check that the data of each is still in the directory.
+    - ``defer_report``: do not report the backup to the cluster, but save the report in this file for ``send_report``.
 
     Raises Conflict if the directory is in use or holds backups of another cluster, InvalidRequest if it contains
     unrelated files, StorageFull, CorruptData if downloaded data does not match its digest, Diverged if the store is
@@ -67,7 +69,7 @@ async def create(
             await run_in_thread(target.finish, file, done.backup.name)
         if run.can_serve_as_base:  # an earlier release would report the seal as an unexpected file
             await run_in_thread(target.seal, done.backup.name)
-    await report_backup(client, done.backup, directory, started_s)
+    await report_backup(client, done.backup, directory, started_s, defer_report)
     return done
 
 
@@ -79,6 +81,7 @@ async def create_tar(
     recipients: Sequence[str] = (),
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
+    defer_report: Path | None = None,
 ) -> Created:
     """Write a full point-in-time backup of a cluster to a binary stream, in tar format.
 
@@ -87,7 +90,7 @@ async def create_tar(
     """
     started_s = time.monotonic()
     done = await _write_tar(client, stream, where, BackupOptions.checked(recipients, report, concurrency))
-    await report_backup(client, done.backup, "a tar stream", started_s)
+    await report_backup(client, done.backup, "a tar stream", started_s, defer_report)
     return done
 
 
@@ -107,6 +110,7 @@ async def create_tar_file(
     recipients: Sequence[str] = (),
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
+    defer_report: Path | None = None,
 ) -> Created:
     """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
     is complete and durable. Also raises AlreadyExists if ``path`` exists, and Conflict if another backup is being
@@ -115,5 +119,5 @@ async def create_tar_file(
     started_s = time.monotonic()
     with translate_disk_full_error(path), create_file_exclusively(path) as stream:
         done = await _write_tar(client, stream, str(path), BackupOptions.checked(recipients, report, concurrency))
-    await report_backup(client, done.backup, path, started_s)
+    await report_backup(client, done.backup, path, started_s, defer_report)
     return done

@@ -75,7 +75,7 @@ class Source(Protocol):
 def local_backup_path(path: Path | str) -> Path:
     """Return the path of a backup directory or tar file. Raises InvalidPath if it looks like a remote location."""
     return remote_spellings.require_local(
-        path, "To keep backups off site, use a mounted network disk, or copy them with a tool such as rclone"
+        path, "To keep backups off site or in a bucket, use restic or rclone (docs/operations/off-site-backup.md)"
     )
 
 

@@ -79,6 +79,14 @@ OnlySecrets = Annotated[
     bool, typer.Option("--only-secrets", help="Add only what --identity decrypts; the cluster need not be empty.")
 ]
 NoHistory = Annotated[bool, typer.Option("--no-history", help="Leave out old versions, delete markers and snapshots.")]
+DeferReport = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="Do not report the backup to the cluster yet, but save the report for `raftfs backup report`.",
+        parser=_parse_backup_path,
+    ),
+]
 Jobs = Annotated[
     int,
     typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
@@ -119,6 +127,7 @@ def create(
     full: Annotated[
         bool, typer.Option("--full", help="Compare all paths, not only the changed ones. Stored data is still reused.")
     ] = False,
+    defer_report: DeferReport = None,
     jobs: Jobs = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
@@ -139,7 +148,12 @@ def create(
         report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Created:
-            options: dict[str, Any] = {"recipients": recipient or (), "report": report, "concurrency": jobs}
+            options: dict[str, Any] = {
+                "recipients": recipient or (),
+                "report": report,
+                "concurrency": jobs,
+                "defer_report": defer_report,
+            }
             if target == STDIO:
                 if sys.stdout.isatty():
                     raise InvalidRequest(
@@ -189,6 +203,24 @@ def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
 def _describe_history(versions: int, snapshots: int) -> list[str]:
     counts = {"old version": versions, "snapshot": snapshots}
     return [plural(count, noun) for noun, count in counts.items() if count]
+
+
+@app.command("report")
+@connection.with_client_options
+def report_(
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="The file that --defer-report named.", parser=_parse_backup_path)
+    ],
+) -> None:
+    """Report a backup to its cluster, after a later step such as an upload has succeeded.
+
+    The dashboard shows the age of the last reported backup. `raftfs backup create` sends the report itself, unless you
+    pass --defer-report.
+    """
+    from raftfs import backup
+
+    connection.run_with_client(lambda client: backup.send_report(client, file))
+    output.result({"reported": True}, "reported the backup to the cluster")
 
 
 @app.command()
