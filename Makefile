@@ -76,6 +76,7 @@ test-deep:  ## long searches, planted faults, power cuts, machines that boot, ot
 
 test-deploy:  ## the playbooks on machines that boot (root; docs/design/fault-injection.md)
 	@$(ENVIRONMENT) test deploy
+	@scripts/clients.sh
 	@$(BIN)/python -m tests.deploy $(DEPLOY)
 
 test-kubernetes:  ## the Helm chart and the CSI driver on a real Kubernetes (root; docs/design/fault-injection.md)

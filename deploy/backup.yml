@@ -1,6 +1,7 @@
 ---
 # Create a backup now on each host in raftfs_backups, or on the hosts selected with --limit. This runs the scheduled
-# backup service, which creates a backup, verifies all backups and prunes old ones. The playbook fails if any step fails.
+# backup service, which creates a backup, verifies all backups, prunes old ones and runs the off-site step, if there is
+# one. The playbook fails if any step fails.
 #
 #   ansible-playbook -i inventories/example-3 backup.yml
 

@@ -58,6 +58,8 @@ if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then
     conda helm kubernetes-helm
     [ "$1" = --kubernetes ] || exit 0
     conda kubernetes kubernetes-{server,node,client}=1.34 etcd coredns
+    conda minio minio-server
+    conda restic restic
     install containerd unpack containerd containerd runc containernetworking-plugins busybox-static
     exit
 fi

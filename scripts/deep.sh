@@ -63,7 +63,7 @@ aging() { # a simulated year, and leaks that its verdict must find
 
 syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20; }
 
-machines() { "$bin/python" -m tests.deploy; }
+machines() { scripts/clients.sh && "$bin/python" -m tests.deploy; }
 
 kubernetes() { scripts/clients.sh --kubernetes && "$bin/python" -m tests.kubernetes; }
 

@@ -23,6 +23,7 @@ def backup_problems(folder, backups):
         "raftfs_command": str(Path(sys.executable).with_name("raftfs")),
         "raftfs_backup_dir": str(backups),
         "raftfs_backup_age_h_max": 30,
+        "raftfs_backup_offsite": {},
         "raftfs_backup_states": {"stdout_lines": ["inactive", "active"]},
     }
     process = start_playbook(folder, str(folder / "play.yml"), "--extra-vars", json.dumps(given))

@@ -130,6 +130,33 @@ def test_misspelled_boolean_is_rejected_before_anything_is_changed(tmp_path: Pat
     assert "fatal: [n1]" not in output, output
 
 
+@pytest.mark.cluster
+def test_off_site_step_is_validated_and_gets_its_secrets_unchanged(tmp_path: Path) -> None:
+    secret = 'it\'s "secret" $HOME %d \\ `id`\nsecond line'
+    step = {"script": 'printf "%s|" "$PASSWORD" "$PORT" "$BACKUP_DIR"', "environment": {"PASSWORD": secret, "PORT": 1}}
+    steps = {
+        "n1": step,
+        "n2": {"script": "true", "enviroment": step["environment"]},
+        "n3": {"environment": step["environment"]},
+        "n4": step | {"environment": {"not a name": secret}},
+        "n5": "restic backup",
+    }
+    hosts = {
+        name: {"raftfs_backup_offsite": one, "raftfs_address": f"{name}.example.org"} for name, one in steps.items()
+    }
+    template = {"src": str(ROLES / "raftfs/templates/backup-offsite.sh.j2"), "dest": str(tmp_path / "offsite.sh")}
+    tasks: list[dict[str, Any]] = [
+        {"ansible.builtin.template": template, "when": "inventory_hostname == 'n1'"},
+        {"ansible.builtin.group_by": {"key": "raftfs_backups"}},
+        {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}},
+    ]
+    output = play(tmp_path, hosts, tasks)
+    assert sorted(re.findall(r"^fatal: \[(\w+)", output, re.MULTILINE)) == ["n2", "n3", "n4", "n5"], output
+    assert "second line" not in output
+    printed = subprocess.check_output(["bash", "-eu", tmp_path / "offsite.sh"], text=True)
+    assert printed == f"{secret}|1|/var/backups/raftfs|"
+
+
 PROXY_VARIABLES = {
     f"raftfs_{who}{name}": value
     for who in ("", "frontend_")

@@ -47,12 +47,28 @@ def test_job_can_only_read_the_store(objects: Objects) -> None:
     assert "/etc/raftfs/tokens/backup.token=reader:/" in yaml.safe_dump(setup)
 
 
+def test_off_site_step_precedes_the_report_and_has_only_its_own_secrets() -> None:
+    step = {"script": 'cd "$BACKUP_DIR"\necho $$ $(HOME)\n', "image": "example/restic:1", "secretName": "bucket"}
+    pod = backup_pod(render(**ENABLED | {"backup": ENABLED["backup"] | {"offsite": step}}))
+    create, offsite = pod["initContainers"]
+    [report] = pod["containers"]
+    assert f"--defer-report {report['command'][-1]}\n" in create["command"][-1]
+    assert offsite["image"] == step["image"]
+    assert offsite["command"] == ["sh", "-euc", 'cd "$$BACKUP_DIR"\necho $$$$ $$(HOME)\n']
+    assert offsite["securityContext"] == create["securityContext"]
+    assert offsite["envFrom"] == [{"secretRef": {"name": "bucket"}}]
+    assert [mount["name"] for mount in offsite["volumeMounts"]] == ["backups", "offsite-tmp"]
+    assert "envFrom" not in create | report
+
+
 def test_release_does_not_own_the_destination(objects: Objects) -> None:
     assert not {kind for kind, _ in objects} & {"PersistentVolumeClaim", "PersistentVolume"}
 
 
 def test_absent_values_have_their_defaults(objects: Objects) -> None:
-    absent = dict.fromkeys(["schedule", "timeZone", "suspend", "keep", "timeoutHours", "alertAfterHours", "podLabels"])
+    absent = dict.fromkeys(
+        ["schedule", "timeZone", "suspend", "keep", "timeoutHours", "alertAfterHours", "podLabels", "offsite"]
+    )
     reused = render(**ENABLED | {"backup": ENABLED["backup"] | absent})
     for kind in ("CronJob", "PrometheusRule"):
         assert reused[kind, "files-raftfs-backup"] == objects[kind, "files-raftfs-backup"]
@@ -64,6 +80,8 @@ def test_absent_values_have_their_defaults(objects: Objects) -> None:
         ({"members": {}}, "requires members.config.backup_recipients"),
         ({"backup": {"enabled": True}}, "backup.claimName is required"),
         ({"backup": {"enabled": True, "claimName": "s3://backups"}}, "not the name of a PersistentVolumeClaim"),
+        ({"backup": ENABLED["backup"] | {"offsite": {"image": "restic"}}}, "backup.offsite.script is required"),
+        ({"backup": ENABLED["backup"] | {"offsite": {"script": "true"}}}, "backup.offsite.image is required"),
     ],
 )
 def test_incomplete_values_are_rejected(changes: dict[str, Any], message: str) -> None:

@@ -63,7 +63,7 @@ def main(arguments: Sequence[str]) -> int:
 def _run_groups(folder: Path, seed: int, groups: Sequence[Sequence[PhaseSpec]]) -> int:
     fleet.check_host()
     wheels.check_python()
-    for program in ("helm", "kubelet", "containerd", "openssl"):
+    for program in ("helm", "kubelet", "containerd", "openssl", "restic"):
         programs.find(program)
     if not releases.has_release(releases.PREVIOUS):
         raise CannotRun("the history of this clone lacks the last release: run git fetch --unshallow")
@@ -71,6 +71,7 @@ def _run_groups(folder: Path, seed: int, groups: Sequence[Sequence[PhaseSpec]]) 
     log_progress("building the images", TEST)
     archive = images.ImageArchive(folder / "images/layout")
     images.add_pause(archive, node.PAUSE_IMAGE)
+    images.add_restic(archive)
     image = images.add_raftfs(archive, images.TAG)
     build_release(folder / "images/next", *NEXT_EDITS)
     images.add_release(archive, images.NEXT_TAG, folder / "images/next", image)

@@ -251,6 +251,9 @@ backup:
   timeoutHours: 23
   # With prometheus.enabled, RaftfsBackupOld fires this long after the last successful run.
   alertAfterHours: 30
+  # A last step that copies $BACKUP_DIR off site (docs/operations/off-site-backup.md): sh runs the script in this image,
+  # with the keys of this Secret as environment variables. If it fails, the backup counts as failed.
+  offsite: {script: "", image: "", secretName: ""}
   # An idle pod with the claim at /backups and all permissions, for `kubectl exec`. The values below apply to it too.
   restorePod: false
   resources:

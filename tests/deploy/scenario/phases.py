@@ -18,6 +18,7 @@ from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES, PR
 from tests.deploy.scenario import (
     backup_phases,
     membership_phases,
+    off_site_phase,
     placement_phase,
     sign_in_phase,
     standby_phase,
@@ -281,6 +282,7 @@ STEPS: Final = (
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
     PhaseSpec("sign-in", "single sign-on, added and removed", sign_in_phase.single_sign_on),
     PhaseSpec("backup", "backups, by the timer and now, and a rehearsal", backup_phases.back_up),
+    PhaseSpec("off-site", "an off-site step that fails, and then succeeds", off_site_phase.copy_off_site, ("backup",)),
     PhaseSpec(
         "second",
         "second cluster, from the backup",

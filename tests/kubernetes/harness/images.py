@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from tests.support import releases
 REPOSITORY: Final = "localhost/raftfs"
 TAG: Final = raftfs.__version__
 """The tag that the chart uses by default."""
+RESTIC: Final = "localhost/restic:test"
 NEXT_TAG: Final = "next"
 PREVIOUS_TAG: Final = "0.3.0"
 """The tag that the chart of the last release uses by default."""
@@ -76,6 +78,20 @@ def add_pause(archive: ImageArchive, name: str) -> None:
         Path(root).chmod(0o755)
         shutil.copy(programs.find("busybox"), root)
         archive.add(name, Path(root), Image([], {"Entrypoint": ["/busybox", "sleep", "inf"]}))
+
+
+def add_restic(archive: ImageArchive) -> None:
+    """Add an image for the off-site step of backups, which has only restic, flock and a shell."""
+    with tempfile.TemporaryDirectory() as root:
+        Path(root).chmod(0o755)
+        folder = Path(root, "bin")
+        folder.mkdir()
+        for program in ("busybox", "flock", "restic"):
+            shutil.copy(programs.find(program), folder)
+        (folder / "sh").symlink_to("busybox")
+        libraries = re.findall(r"/\S+", subprocess.check_output(["ldd", programs.find("flock")], text=True))
+        subprocess.run(["cp", "--parents", "--dereference", *libraries, root], check=True)
+        archive.add(RESTIC, Path(root), Image([], {"Entrypoint": ["restic"], "Env": ["PATH=/bin"]}))
 
 
 def add_raftfs(archive: ImageArchive, tag: str) -> Image:

@@ -12,7 +12,14 @@ from raftfs.fault_injection.nemesis.machine import CannotRun
 
 _INSTALLED: Final = Path(sys.prefix, "clients")
 CNI_PLUGINS: Final = _INSTALLED / "containerd/usr/lib/cni"
-_FOLDERS: Final = ("helm/bin", "kubernetes/bin", "containerd/usr/bin", "containerd/usr/sbin", "containerd/bin")
+_FOLDERS: Final = (
+    "helm/bin",
+    "restic/bin",
+    "kubernetes/bin",
+    "containerd/usr/bin",
+    "containerd/usr/sbin",
+    "containerd/bin",
+)
 _PATH: Final = os.pathsep.join(
     [*(str(_INSTALLED / name) for name in _FOLDERS), f"{sys.prefix}/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"]
 )

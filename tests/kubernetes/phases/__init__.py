@@ -54,7 +54,7 @@ _VOLUMES: Final = (
     PhaseSpec("provision", "volumes: quota, expansion, deletion, restore", provisioning.provisioning),
     PhaseSpec("tenants", "volumes: limits, and a move between namespaces", tenants.tenants),
     PhaseSpec("interrupted", "provisioner stopped at each write", interrupted_provisioning.interrupted_provisioning),
-    PhaseSpec("backup", "scheduled backup, restored twice", backup.back_up_and_restore),
+    PhaseSpec("backup", "scheduled and off-site backup, restored twice", backup.back_up_and_restore),
     PhaseSpec("drain", "a second node is drained", drain.drain),
 )
 _PREVIOUS: Final = PhaseSpec("previous", "upgrade from the last release", previous_release.upgrade_previous_release)

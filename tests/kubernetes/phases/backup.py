@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from dataclasses import dataclass
 from typing import Final
@@ -14,6 +15,7 @@ from raftfs.portable.version_export import export_versions
 from tests.kubernetes.harness import manual
 from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, Object, expect
 from tests.kubernetes.harness.release import Release
+from tests.kubernetes.phases.off_site_backup import back_up_through_bucket
 from tests.kubernetes.phases.provisioning import claim
 from tests.kubernetes.phases.volume_mounts import create_volume, pod_spec
 from tests.kubernetes.scenario import KubernetesScenario
@@ -29,6 +31,7 @@ class _Original:
 
     token: str
     s3_secret: str
+    first_version_id: str
     bucket: list[object]
 
 
@@ -85,12 +88,13 @@ class _NewInstallation:
             expect(await client.read(f"/{_BUCKET}/report") == b"second", "the old token reads another file")
         download = await self.s3(f"archivist:{original.s3_secret}", f"/{_BUCKET}/report")
         expect(download == "second", f"the old S3 key reads {download!r}")
+        target = f"/{_BUCKET}/report?versionId={original.first_version_id}"
+        download = await self.s3(f"archivist:{original.s3_secret}", target)
+        expect(download == "first", f"the stored version ID reads {download!r}")
         await self.s3(f"app:{(self.release.secrets / 'app.secret').read_text().strip()}", "/uploads?list-type=2")
 
     async def s3(self, credentials: str, target: str) -> str:
-        signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD")
-        options = ("--fail", "--cacert", str(self.release.secrets / "ca.crt"), "--user", credentials)
-        return await self.kubernetes.run("curl", *signing, *options, self.release.urls["s3"] + target)
+        return await _s3(self.kubernetes, self.release, credentials, target)
 
     async def delete(self) -> None:
         """Delete the release with all its data, as the manual says."""
@@ -99,12 +103,13 @@ class _NewInstallation:
 
 
 async def back_up_and_restore(scenario: KubernetesScenario) -> None:
-    """Restore a backup next to the release, with its credentials and new PersistentVolumes. Then delete that
+    """Restore an off-site backup next to the release, with its credentials and new PersistentVolumes. Then delete that
     installation, and restore its own backup with new credentials and the same PersistentVolumes."""
     await _enable_backups(scenario)
     shop, volume = await create_volume(scenario, "backed-up")
     original = await _write_contents(scenario, volume)
     await _run(scenario, manual.example("Schedule backups", "kubectl create job"))
+    await back_up_through_bucket(scenario, scenario.folder / "nas/raftfs.default")
 
     new = _NewInstallation(scenario)
     await scenario.kubernetes.create_namespace("restored", "privileged")
@@ -132,6 +137,12 @@ async def back_up_and_restore(scenario: KubernetesScenario) -> None:
 
 async def _run(scenario: KubernetesScenario, script: str) -> str:
     return await scenario.kubernetes.run("bash", "-euo", "pipefail", "-c", script)
+
+
+async def _s3(kubernetes: Kubernetes, release: Release, credentials: str, target: str) -> str:
+    signing = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD")
+    options = ("--fail", "--cacert", str(release.secrets / "ca.crt"), "--user", credentials)
+    return await kubernetes.run("curl", *signing, *options, release.urls["s3"] + target)
 
 
 async def _enable_backups(scenario: KubernetesScenario) -> None:
@@ -168,7 +179,11 @@ async def _write_contents(scenario: KubernetesScenario, volume: str) -> _Origina
         await admin.remove(f"/{_BUCKET}/deleted")
         token = await admin.token_create("auditor", [f"reader:/{_BUCKET}"])
         s3_secret = await admin.token_create("archivist", [f"reader:/{_BUCKET}"], s3=True)
-        return _Original(token, s3_secret, await _describe_bucket(admin))
+        bucket = await _describe_bucket(admin)
+    credentials = f"archivist:{s3_secret}"
+    listing = await _s3(scenario.kubernetes, scenario.release, credentials, f"/{_BUCKET}?prefix=report&versions=")
+    _, first_version_id = re.findall(r"<VersionId>(.+?)</VersionId>", listing)
+    return _Original(token, s3_secret, first_version_id, bucket)
 
 
 async def _describe_bucket(admin: AsyncClient) -> list[object]:

@@ -150,6 +150,20 @@ value: "1"
 - {name: RAFTFS_KEY, value: /etc/raftfs/tls/tls.key}
 {{- end -}}
 
+{{/* Takes (list $ VALUES DIRECTORY), and gives a container of the backup Job that can read the store. */}}
+{{- define "raftfs.backupContainer" -}}
+{{ include "raftfs.container" (slice . 0 2) }}
+env:
+  - {name: DIRECTORY, value: {{ last . }}}
+  - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" (first .) | quote }}}
+  - {name: RAFTFS_CA, value: /etc/raftfs/ca.crt}
+  - {name: RAFTFS_TOKEN, value: "@/etc/raftfs/token"}
+volumeMounts:
+  - {name: backups, mountPath: /backups}
+  - {name: credentials, mountPath: /etc/raftfs, readOnly: true}
+  - {name: tmp, mountPath: /tmp}
+{{- end -}}
+
 {{/* A map as a TOML file. Helm's own toToml turns the integers of a values file into floats. */}}
 {{- define "raftfs.toml" -}}
 {{- range $key, $value := . -}}

@@ -4,7 +4,7 @@
 {{- $name := include "raftfs.name" . }}
 {{- $claim := required "backup.claimName is required: create a claim on storage outside the cluster (docs/operations/kubernetes-backup.md)" $values.claimName }}
 {{- if regexMatch "[:/]" (toString $claim) }}
-{{- fail (printf "backup.claimName: %s is not the name of a PersistentVolumeClaim. Backups are written to a volume, not to a URL or a remote location" $claim) }}
+{{- fail (printf "backup.claimName: %s is not the name of a PersistentVolumeClaim. Backups are written to a volume, not to a URL or a remote location. To copy them to a bucket, set backup.offsite" $claim) }}
 {{- end }}
 {{- with lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim }}
 {{- if eq (dig "metadata" "annotations" "volume.kubernetes.io/storage-provisioner" "" .) $.Values.csi.driverName }}
@@ -19,6 +19,12 @@
 {{- range $rule, $count := $values.keep }}
 {{- $_ := set $keep $rule (int $count) }}
 {{- end }}
+{{- $offsite := $values.offsite | default dict }}
+{{- if and (or $offsite.image $offsite.secretName $offsite.script) (not (trim ($offsite.script | default ""))) }}
+{{- fail "backup.offsite.script is required, or no backup would be copied off site (docs/operations/off-site-backup.md)" }}
+{{- end }}
+{{- /* An installation in another namespace, such as a rehearsal, must not add its backups to these. */}}
+{{- $directory := printf "/backups/%s.%s" $name .Release.Namespace }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -54,27 +60,39 @@ spec:
           terminationGracePeriodSeconds: 1
           # The dashboard lists backups by host name and directory.
           hostname: {{ $name }}-backup
-          containers:
+          # With an off-site step, three containers run one after another, and the last reports the backup to the cluster.
+          {{ if $offsite.script }}initContainers{{ else }}containers{{ end }}:
             - name: raftfs
-              {{- include "raftfs.container" (list . $values) | nindent 14 }}
+              {{- include "raftfs.backupContainer" (list . $values $directory) | nindent 14 }}
               # Old backups are pruned only after the new one is verified.
               command:
                 - sh
                 - -ec
                 - |
-                  raftfs backup create --quiet "$DIRECTORY"
+                  raftfs backup create --quiet "$DIRECTORY"{{ if $offsite.script }} --defer-report /tmp/report.json{{ end }}
                   raftfs backup verify "$DIRECTORY"
                   raftfs backup prune "$DIRECTORY" --keep={{ $keep.last }} --keep-daily={{ $keep.daily }} --keep-weekly={{ $keep.weekly }} --keep-monthly={{ $keep.monthly }}
+          {{- if $offsite.script }}
+            - name: offsite
+              image: {{ required "backup.offsite.image is required: name an image that has the programs of the script" $offsite.image | quote }}
+              {{- omit (include "raftfs.container" (list . $values) | fromYaml) "image" "imagePullPolicy" | toYaml | nindent 14 }}
+              {{- /* Kubernetes would expand $(NAME), and turn $$ into $. */}}
+              command: [sh, -euc, {{ $offsite.script | replace "$" "$$" | toJson }}]
+              {{- with $offsite.secretName }}
+              envFrom:
+                - secretRef: {name: {{ quote . }}}
+              {{- end }}
               env:
-                # An installation in another namespace, such as a rehearsal, must not add its backups to these.
-                - {name: DIRECTORY, value: /backups/{{ $name }}.{{ .Release.Namespace }}}
-                - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" . | quote }}}
-                - {name: RAFTFS_CA, value: /etc/raftfs/ca.crt}
-                - {name: RAFTFS_TOKEN, value: "@/etc/raftfs/token"}
+                - {name: BACKUP_DIR, value: {{ $directory }}}
+                - {name: HOME, value: /tmp}
               volumeMounts:
-                - {name: backups, mountPath: /backups}
-                - {name: credentials, mountPath: /etc/raftfs, readOnly: true}
-                - {name: tmp, mountPath: /tmp}
+                - {name: backups, mountPath: /backups, readOnly: true}
+                - {name: offsite-tmp, mountPath: /tmp}
+          containers:
+            - name: report
+              {{- include "raftfs.backupContainer" (list . $values $directory) | nindent 14 }}
+              command: [raftfs, backup, report, /tmp/report.json]
+          {{- end }}
           volumes:
             - name: backups
               persistentVolumeClaim: {claimName: {{ quote $claim }}}
@@ -90,6 +108,10 @@ spec:
                       items: [{key: ca.crt, path: ca.crt}]
             - name: tmp
               emptyDir: {}
+            {{- if $offsite.script }}
+            - name: offsite-tmp
+              emptyDir: {}
+            {{- end }}
 {{- if .Values.prometheus.enabled }}
 {{- $cronJob := printf "{namespace=%q, cronjob=\"%s-backup\"}" .Release.Namespace $name }}
 {{- $succeeded := printf "(kube_cronjob_status_last_successful_time%s or kube_cronjob_created%s)" $cronJob $cronJob }}
@@ -111,7 +133,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: The last scheduled backup of {{ .Release.Namespace }}/{{ $name }} failed
-            description: Read the log of the newest Job of the CronJob {{ $name }}-backup.
+            description: Read the log of the container that failed in the newest Job of the CronJob {{ $name }}-backup.
         - alert: RaftfsBackupOld
           expr: time() - {{ $succeeded }} > {{ $values.alertAfterHours | default 30 | int }} * 3600
           for: 5m

@@ -69,6 +69,7 @@ raftfs_backup_keep_weekly: 8
 raftfs_backup_keep_monthly: 12
 raftfs_backup_age_h_max: 30
 raftfs_backup_on_failure: ""
+raftfs_backup_offsite: {}
 
 raftfs_restore_from: "{{ raftfs_backup_dir }}"
 raftfs_restore_backup: ""

@@ -315,6 +315,13 @@ argument_specs:
         type: str
         default: ""
         description: Optional systemd unit to start when a backup fails, for example to send a notification.
+      raftfs_backup_offsite:
+        type: dict
+        default: {}
+        description: >-
+          Optional last step of each backup, which copies $BACKUP_DIR off site (docs/operations/off-site-backup.md).
+          `script` is run by bash, with the variables and secrets in the mapping `environment`. If it fails, the backup
+          counts as failed.
   restore:
     short_description: Restore a backup, or rehearse a restore
     description:

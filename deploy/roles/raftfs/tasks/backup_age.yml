@@ -16,6 +16,13 @@
   failed_when: false
   check_mode: false
 
+# systemd forgets a failure at a reboot, and the local backups look recent even if none of them is off site.
+- name: Look for a backup that awaits its off-site step
+  ansible.builtin.stat:
+    path: "{{ raftfs_backup_report }}"
+  register: raftfs_backup_pending
+  when: raftfs_backup_offsite | length > 0
+
 - name: Record backup problems
   ansible.builtin.set_fact:
     raftfs_wrong_backups: "{{ raftfs_backup_problems }}"
@@ -29,6 +36,8 @@
     raftfs_backup_problems: >-
       {{ (['The last backup failed. See `journalctl -u raftfs-backup` on ' ~ inventory_hostname ~ '.']
           if raftfs_backup_states_now[0] == 'failed' else [])
+      + (['The last backup on ' ~ inventory_hostname ~ ' did not finish its off-site step. Run backup.yml to try again.']
+         if raftfs_backup_pending.stat.exists | default(false) and raftfs_backup_states_now[0] == 'inactive' else [])
       + (['raftfs-backup.timer on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_states_now[1] ~ '. Run site.yml to start it.']
          if raftfs_backup_states_now[1] != 'active' else [])
       + (['There is no backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' yet. Run backup.yml to create one.']

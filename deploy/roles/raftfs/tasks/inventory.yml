@@ -28,9 +28,23 @@
     that: raftfs_data_dir is match('/') and raftfs_backup_dir is match('/')
     fail_msg: >-
       raftfs_data_dir ({{ raftfs_data_dir }}) and raftfs_backup_dir ({{ raftfs_backup_dir }}) must be absolute paths on
-      {{ inventory_hostname }}, not URLs or remote locations. To keep backups off site, mount a network disk and set
-      raftfs_backup_mount.
+      {{ inventory_hostname }}, not URLs or remote locations. To keep backups off site, set raftfs_backup_offsite
+      (docs/operations/off-site-backup.md).
     quiet: true
+
+- name: Validate the off-site step
+  ansible.builtin.assert:
+    that:
+      - raftfs_backup_offsite is mapping
+      - raftfs_backup_offsite | list | difference(['script', 'environment']) | length == 0
+      - raftfs_backup_offsite.script | default('') | trim | length > 0
+      - raftfs_backup_offsite.environment | default({}) is mapping
+      - raftfs_backup_offsite.environment | default({}) | reject('match', '[A-Za-z_][A-Za-z0-9_]*$') | list | length == 0
+    fail_msg: >-
+      raftfs_backup_offsite must have a `script`, and may have an `environment` that maps names of variables to values
+      (docs/operations/off-site-backup.md).
+    quiet: true
+  when: raftfs_backup_offsite != {} and inventory_hostname in groups['raftfs_backups'] | default([])
 
 - name: Validate the root token
   ansible.builtin.assert:

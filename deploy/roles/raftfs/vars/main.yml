@@ -2,6 +2,8 @@
 raftfs_etc: /etc/raftfs
 raftfs_tls_on_machine: "{{ raftfs_etc }}/tls"
 raftfs_command: "{{ raftfs_root }}/current/bin/raftfs"
+# Exists from the creation of a backup until its off-site step has succeeded.
+raftfs_backup_report: /var/lib/raftfs-backup/report.json
 # A wheel's name is raftfs-VERSION-py3-none-any.whl.
 raftfs_release: "{{ (raftfs_wheel | basename ~ '--').split('-')[1] }}"
 # The directory of this wheel, as the preflight has found it: another build of the same version may exist beside it.
