@@ -40,6 +40,7 @@ class ImportReport:
     - ``listed``: the source's versions, delete markers and directory keys.
     - ``copied``, ``updated``, ``deleted``: those that were added to raftfs, changed there, or deleted from it.
     - ``identities``: the access policies, users and service accounts that were created or changed.
+    - ``deleted_identities``: the users and service accounts that were deleted.
     - ``read_bytes``: the size of the data that was read from the source.
     - ``differences``: what remains different, by cause. The run was a complete success if this is false.
     - ``notes``: what the operator still has to check or do.
@@ -55,6 +56,7 @@ class ImportReport:
     read_bytes: int = 0
     differences: Omissions = field(default_factory=Omissions)
     notes: list[str] = field(default_factory=list)
+    deleted_identities: int = 0
 
 
 @dataclass(frozen=True)

@@ -58,7 +58,7 @@ async def import_buckets(
 
     - ``dry_run``: change nothing, but report what an import would leave out.
     - ``verify``: change nothing, but compare the configuration, the versions and all data.
-    - ``delete``: also delete the imported versions that the source no longer has.
+    - ``delete``: also delete the imported versions, users and service accounts that the source no longer has.
     - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
     - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``. "BUCKET:SETTING" applies to one bucket,
       and "users" skips access policies, users and service accounts.

@@ -58,7 +58,7 @@ class TargetBucket:
         self._client = run.target
         self._source = source
         self._path = source.path
-        self._receipt = _Receipt(_digest(run.source.url))
+        self._receipt = _Receipt(source_digest(run))
         self._may_replace = run.overwrites
         self._exists = False
 
@@ -207,9 +207,14 @@ async def list_imported_buckets(run: ImportRun) -> list[str]:
     names = []
     async for entry in run.target.list("/"):
         receipt = _decode_receipt(entry.metadata.get(_RECEIPT_KEY, ""))
-        if receipt is not None and receipt.source == _digest(run.source.url):
+        if receipt is not None and receipt.source == source_digest(run):
             names.append(entry.name)
     return names
+
+
+def source_digest(run: ImportRun) -> str:
+    """Return what identifies the source in the cluster's records."""
+    return _digest(run.source.url)
 
 
 def _decode_receipt(text: str) -> _Receipt | None:

@@ -1,6 +1,6 @@
 """Imports MinIO's access policies, users and service accounts.
 
-Nothing records who created a user, so one that exists in raftfs is changed only with ``overwrite``, and never deleted.
+What exists in raftfs is changed only with ``overwrite``, because an administrator may have restricted it on purpose.
 A user gets only policies that mean the same in raftfs, and a service account only a parent that is the same as at the
 source. Neither may reach a path that was not imported, although ``arn:aws:s3:::*`` stands for all paths.
 """
@@ -16,6 +16,7 @@ from typing import Any, Final
 from raftfs import errors, paths, permissions
 from raftfs.migration import target_bucket
 from raftfs.migration.iam_export import IamExport, SourceAccount, SourceUser, read_export
+from raftfs.migration.imported_keys import ImportedKeys
 from raftfs.migration.report import MISSING_IN_TARGET, ImportRun
 from raftfs.migration.source import SourceError
 from raftfs.models import Grant
@@ -29,6 +30,7 @@ _DIFFERS: Final = "it differs in raftfs; --overwrite restores the source's state
 _UNUSED_BUILT_INS: Final = ("diagnostics",)
 _EXPIRY_TOLERANCE_S: Final = 300  # a lifetime counts from the cluster's clock, and from the end of any retries
 _Change = Callable[[], Awaitable[object]]
+_SourceKey = SourceUser | SourceAccount
 
 
 async def import_users(run: ImportRun) -> None:
@@ -63,18 +65,27 @@ class _UserImport:
         self._foreign_paths = foreign_paths
         self._policy_grants: dict[str, list[Grant]] = {}  # of the policies that are the same on both sides
         self._parents: set[str] = set()  # the users that have at most the source's permissions
+        self._keys = ImportedKeys(run)
+        self._unfinished: dict[str, str] = {}  # the secrets of the keys that were written, but are not recorded yet
+        self._unrecorded: list[str] = []  # the keys that are the same on both sides, but that no import has created
 
     async def import_all(self) -> None:
+        unexpired = {name for name, account in self._export.accounts.items() if not _has_expired(account)}
+        await self._keys.read()
+        await self._keys.remove_surplus(self._export.users, unexpired)  # first, as it frees names and limits
         policies = {policy.name: policy.grants for policy in await self._client.admin.policies.list()}
         for name, document in sorted(self._export.policies.items()):
             await self._import_policy(name, json.dumps(document), policies.get(name))
         users = {user.name: user for user in await self._client.admin.users.list()}
         for name, user in sorted(self._export.users.items()):
             await self._import_user(name, user, users.get(name))
+        self._parents -= {*await self._finish_keys()}
         accounts = {account.name: account for account in await self._client.admin.service_accounts.list()}
         for name, account in sorted(self._export.accounts.items()):
             await self._import_account(name, account, accounts.get(name))
-        self._add_notes(sorted({*users, *accounts} - {*self._export.users, *self._export.accounts}))
+        await self._finish_keys()
+        only_in_target = {*users, *accounts} - {*self._export.users, *self._export.accounts}
+        self._add_notes(sorted(name for name in only_in_target if not self._keys.is_imported(name)))
 
     async def _import_policy(self, name: str, document: str, present: list[Grant] | None) -> None:
         try:
@@ -90,13 +101,14 @@ class _UserImport:
 
     async def _import_user(self, name: str, user: SourceUser, present: User | None) -> None:
         is_enabled = user.status == "enabled"
-        has_same_key = present is not None and present.enabled == is_enabled and await self._has_secret(name, user)
+        has_same_key = present is not None and present.enabled == is_enabled and self._has_secret(name, user)
         policies = self._select_policies(name, present.policies if present and has_same_key else ())
         is_same = present is not None and has_same_key and sorted(present.policies) == policies
-        change = partial(
-            self._client.admin.users.set, name, secret=user.secret_key, enabled=is_enabled, policies=policies
-        )
-        if is_same or await self._write("user", name, change, exists=present is not None):
+        secret = None if self._has_secret(name, user) else self._keys.new_placeholder()
+        change = partial(self._client.admin.users.set, name, secret=secret, enabled=is_enabled, policies=policies)
+        if is_same:
+            self._adopt(name, user)
+        if is_same or await self._write_key("user", name, user, change, exists=present is not None):
             self._parents.add(name)
 
     def _select_policies(self, user: str, attached: Sequence[str]) -> list[str]:
@@ -122,18 +134,22 @@ class _UserImport:
         return selected
 
     async def _import_account(self, name: str, account: SourceAccount, present: ServiceAccount | None) -> None:
-        expiry_s = _expiry_s(account)
-        if expiry_s is not None and expiry_s <= time.time():
+        if _has_expired(account):
+            # An imported one counts as deleted at the source. The secret shows that any other is the same key.
+            if present is not None and self._has_secret(name, account) and not self._keys.is_imported(name):
+                self._report("service account", name, "it has expired at the source, but not in raftfs: revoke it")
             return
+        expiry_s = _expiry_s(account)
         policy = None if account.session_policy is None else json.dumps(account.session_policy)
         try:
             grants = None if policy is None else policy_grants(policy)
         except (MalformedPolicy, UnsupportedPolicy) as error:
             self._report("service account", name, f"it is left out: {error}")
             return
-        if present is not None and _is_same_account(present, account, grants) and await self._has_secret(name, account):
+        if present is not None and _is_same_account(present, account, grants) and self._has_secret(name, account):
+            self._adopt(name, account)
             return
-        if reason := await self._why_left_out(account, grants):
+        if reason := self._why_left_out(account, grants):
             revoke = partial(self._client.admin.service_accounts.delete, name)
             if present is None or await self._write("service account", name, revoke, exists=True):
                 self._report("service account", name, f"it is left out: {reason}")
@@ -144,7 +160,7 @@ class _UserImport:
                 await self._client.admin.service_accounts.delete(name)
             await self._client.admin.service_accounts.create(
                 name,
-                account.secret_key,
+                self._keys.new_placeholder(),
                 parent=account.parent,
                 policy=policy,
                 label=account.name,
@@ -152,9 +168,9 @@ class _UserImport:
                 expires_s=None if expiry_s is None else expiry_s - time.time(),
             )
 
-        await self._write("service account", name, replace, exists=present is not None)
+        await self._write_key("service account", name, account, replace, exists=present is not None)
 
-    async def _why_left_out(self, account: SourceAccount, grants: list[Grant] | None) -> str | None:
+    def _why_left_out(self, account: SourceAccount, grants: list[Grant] | None) -> str | None:
         parent = account.parent
         if account.status != "on":  # it would be usable between its creation and a second request
             return "it is disabled"
@@ -165,7 +181,7 @@ class _UserImport:
         # Only MinIO's root user can sign requests without being in the export.
         if parent != self._run.source.access_key or parent in self._export.accounts:
             return f"its parent {parent} is a user of an identity provider, or the root user: import with the root key"
-        if await self._read_secret(parent) is None:
+        if self._keys.secret_of(parent) is None:
             return f"its parent is the root user, and raftfs has no S3 key named {parent}"
         return self._reaches_foreign_path([Grant(role="admin")] if grants is None else grants)
 
@@ -193,14 +209,31 @@ class _UserImport:
         run.report.identities += 1
         return True
 
-    async def _has_secret(self, name: str, key: SourceUser | SourceAccount) -> bool:
-        return await self._read_secret(name) == key.secret_key
+    async def _write_key(self, what: str, name: str, key: _SourceKey, change: _Change, *, exists: bool) -> bool:
+        """Like ``_write``, for a change that gives the key a placeholder unless it has the source's secret."""
+        was_interrupted = self._keys.has_placeholder(name)
+        is_written = await self._write(what, name, change, exists=exists and not was_interrupted)
+        if is_written:
+            self._unfinished[name] = key.secret_key
+        return is_written
 
-    async def _read_secret(self, name: str) -> str | None:
-        try:
-            return await self._client.admin.tokens.s3_secret(name, disabled=True)
-        except errors.NotFound:
-            return None
+    def _adopt(self, name: str, key: _SourceKey) -> None:
+        """A key can be the same on both sides although an administrator has created it, so this needs ``overwrite``."""
+        if self._keys.is_imported(name):
+            return
+        if self._run.overwrites:
+            self._unfinished[name] = key.secret_key
+        else:
+            self._unrecorded.append(name)
+
+    async def _finish_keys(self) -> list[str]:
+        """Return the names of the keys that could not be finished."""
+        unfinished = self._unfinished
+        self._unfinished = {}
+        return await self._keys.finish(unfinished) if self._run.mode == "import" else []
+
+    def _has_secret(self, name: str, key: _SourceKey) -> bool:
+        return self._keys.secret_of(name) == key.secret_key
 
     def _report(self, what: str, name: str, reason: str) -> None:
         self._run.add_difference(what, f"{what} {name}", reason)
@@ -212,8 +245,15 @@ class _UserImport:
         if export.user_policies.keys() - export.users.keys() or export.group_policies.keys() - export.groups.keys():
             self._run.add_note("The policies of LDAP users and groups are not attached: see `raftfs binding`.")
         if only_in_target:
-            names = ", ".join(only_in_target)
-            self._run.add_note(f"The source lacks these users and service accounts; an import deletes none: {names}.")
+            self._run.add_note(
+                "The source lacks these users and service accounts. They are not recorded as imported from it, "
+                f"so --delete keeps them: {', '.join(only_in_target)}."
+            )
+        if self._unrecorded:
+            self._run.add_note(
+                "These users and service accounts are not recorded as imported, so their removal from the source "
+                f"would not be a difference; --overwrite records them: {', '.join(self._unrecorded)}."
+            )
 
 
 def _are_equivalent(first: Sequence[Grant], second: Sequence[Grant]) -> bool:
@@ -230,6 +270,11 @@ def _may_deny(document: dict[str, Any]) -> bool:
 def _expiry_s(account: SourceAccount) -> float | None:
     expiry_s = 0 if account.expiration is None else account.expiration.timestamp()
     return expiry_s if expiry_s > 0 else None
+
+
+def _has_expired(account: SourceAccount) -> bool:
+    expiry_s = _expiry_s(account)
+    return expiry_s is not None and expiry_s <= time.time()
 
 
 def _is_same_account(present: ServiceAccount, account: SourceAccount, grants: list[Grant] | None) -> bool:

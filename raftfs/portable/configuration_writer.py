@@ -185,6 +185,11 @@ async def write_snapshot(client: AsyncClient, snapshot: SnapshotRecord, revision
     return bool(await apply_changes(client, [change], omissions))
 
 
+async def import_token(client: AsyncClient, token: TokenRecord) -> None:
+    """Write one token or key, in place of any with its name. Unlike ``apply_changes``, this raises rejections."""
+    await _post(client, "/v1/configuration", ImportRequest(tokens=token))
+
+
 async def _post(client: AsyncClient, route: str, body: Counters | ImportRequest) -> None:
     request = replace_fields(json_request("POST", route, body, None), ok_statuses=frozenset({204}))
     await client._transport.send(request, read_response)

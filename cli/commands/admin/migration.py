@@ -29,7 +29,10 @@ Source = Annotated[str, typer.Argument(metavar="URL", help="The S3 endpoint of t
 Buckets = Annotated[list[str] | None, typer.Argument(metavar="[BUCKET]...", help="Buckets to import. Default: all.")]
 DryRun = Annotated[bool, typer.Option("--dry-run", "-n", help="Change nothing, and list what cannot be imported.")]
 Verify = Annotated[bool, typer.Option("--verify", help="Change nothing, and compare configuration, versions and data.")]
-Delete = Annotated[bool, typer.Option("--delete", help="Delete the imported versions that the source no longer has.")]
+Delete = Annotated[
+    bool,
+    typer.Option("--delete", help="Delete the imported versions and credentials that the source no longer has."),
+]
 Overwrite = Annotated[
     bool, typer.Option("--overwrite", help="Also replace or delete what other clients have written to these buckets.")
 ]
@@ -127,11 +130,15 @@ def _print_report(report: ImportReport, *, dry_run: bool, verify: bool) -> None:
     summary = f"{found}: {done}; {plural(report.differences.total, 'difference')}"
     names = ("buckets", "listed", "copied", "updated", "deleted", "identities", "read_bytes", "notes")
     fields = {name: getattr(report, name) for name in names}
+    fields["deleted_identities"] = report.deleted_identities
     fields["differences"] = msgspec.to_builtins(list(report.differences))
     lines = [f"Note: {note}" for note in report.notes]
     if report.identities:
         verb = "would copy" if dry_run else "copied"
         lines.append(f"Policies, users and service accounts: {verb} {report.identities}")
+    if report.deleted_identities:
+        verb = "would delete" if dry_run else "deleted"
+        lines.append(f"Users and service accounts: {verb} {report.deleted_identities}")
     output.result(fields, *lines, summary)
 
 

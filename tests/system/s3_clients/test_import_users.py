@@ -16,6 +16,7 @@ from minio.credentials import StaticProvider
 
 from raftfs import AsyncClient
 from raftfs.migration import Difference, ImportReport, S3Source, import_buckets
+from raftfs.migration.report import DELETED_AT_SOURCE
 from tests.s3.conftest import Endpoint, run_endpoint
 from tests.system.s3_clients import servers
 
@@ -142,10 +143,10 @@ def test_users_get_at_most_what_they_had(source: tuple[str, MinioAdmin], target:
     admin.user_disable("member")
     admin.delete_service_account("inheriting")
     fs.token_create(servers.KEY, ["admin:/"], s3=True)
-    report, differences = run_import(url, target)
+    _, differences = run_import(url, target)
     assert "--overwrite" in differences["user member"]
     assert "access to /team" in differences["service account of-root"]
-    assert any(note.endswith("deletes none: inheriting.") for note in report.notes)
+    assert differences["service account inheriting"] == DELETED_AT_SOURCE
     run_import(url, target, overwrite=True)
     assert not fs.user("member").enabled
     assert allowed_operations(target.url, "everywhere") == allowed_operations(target.url, "of-root") != set()
