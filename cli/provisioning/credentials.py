@@ -10,6 +10,7 @@ from typing import TypeVar
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
+from raftfs.compatibility.formats import Since
 from raftfs.models import TokenEntry, TokenList
 from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import digest_of
@@ -25,9 +26,11 @@ class CredentialReconciler:
     def __init__(self, client: AsyncClient, change: Callable[[str, _Write], Awaitable[None]]) -> None:
         self._client = client
         self._change = change
+        self._declared_accounts: set[str] = set()
 
     def steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
         """Yield each step with its target, after the steps that it depends on."""
+        self._declared_accounts = {account.id for account in file.service_accounts}
         yield from ((key.target, partial(self._apply_key, key)) for key in file.keys)
         yield from ((f"token {token.name}", partial(self._apply_token, token)) for token in file.tokens)
         yield from ((f"policy {policy.name}", partial(self._apply_policy, policy)) for policy in file.policies)
@@ -51,7 +54,31 @@ class CredentialReconciler:
         if not found.s3:
             raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
         secret = await _unless_missing(self._client.admin.tokens.s3_secret(spec.id))  # an expired key has none
-        await self._change_if_different({"secret": secret != spec.secret, **_compare_limits(found, spec)}, write)
+        other_differences = _compare_limits(found, spec)
+        if secret not in (None, spec.secret) and not any(other_differences.values()):
+            await self._rotate_key(spec, write)
+        else:
+            await self._replace_if_different(spec.id, {"secret": secret != spec.secret, **other_differences}, write)
+
+    async def _rotate_key(self, spec: KeySpec, replace: _Write) -> None:
+        """Change only the secret. Older formats can only replace the key, which revokes its service accounts."""
+        accounts = await self._undeclared_accounts(spec.id)
+
+        async def write() -> None:
+            try:
+                await self._client.admin.tokens.rotate(spec.id, spec.secret)
+            except errors.UpgradeUnfinished:
+                if accounts:
+                    raise errors.UpgradeUnfinished(
+                        f"the secret was not changed, because that would revoke the key's service accounts ({accounts})"
+                        f" before data format {Since.KEY_ROTATION}: finish the upgrade, or delete them first",
+                        outcome="not_applied",
+                    ) from None
+                await replace()
+
+        # If the old secret was stolen, one of them may be the thief's.
+        note = f" (keeps the service accounts {accounts})" if accounts else ""
+        await self._change(f"change secret{note}", write)
 
     async def _apply_token(self, spec: TokenSpec) -> None:
         found = await self._find_plain_token(spec.name)
@@ -71,7 +98,7 @@ class CredentialReconciler:
         request = Request("GET", "/v1/tokens", query={"hashes": "true"}, headers={CHECKS_ACTIONS: "true"})
         hashes = {one.name: one.sha256 for one in (await self._client._fetch_json(request, TokenList)).tokens}
         has_other_secret = bytes.fromhex(hashes.get(spec.name) or "") != digest_of(spec.secret)
-        await self._change_if_different({"secret": has_other_secret, **_compare_limits(found, spec)}, write)
+        await self._replace_if_different(spec.name, {"secret": has_other_secret, **_compare_limits(found, spec)}, write)
 
     async def _apply_policy(self, spec: PolicySpec) -> None:
         found = await _unless_missing(self._client.admin.policies.show(spec.name))
@@ -133,9 +160,20 @@ class CredentialReconciler:
     async def _has_other_secret(self, name: str, secret: str) -> bool:
         return await self._client.admin.tokens.s3_secret(name, disabled=True) != secret
 
-    async def _change_if_different(self, differences: Mapping[str, bool], write: _Write) -> None:
+    async def _undeclared_accounts(self, parent: str) -> str:
+        """Return the names of a token's service accounts that the file would not create again."""
+        names = {one.name for one in await self._client.admin.tokens.list() if one.parent == parent}
+        return ", ".join(sorted(names - self._declared_accounts))
+
+    async def _replace_if_different(self, name: str, differences: Mapping[str, bool], replace: _Write) -> None:
+        if any(differences.values()):
+            accounts = await self._undeclared_accounts(name)
+            note = f" (revokes the service accounts {accounts})" if accounts else ""
+            await self._change_if_different(differences, replace, note)
+
+    async def _change_if_different(self, differences: Mapping[str, bool], write: _Write, note: str = "") -> None:
         if names := [name for name, differs in differences.items() if differs]:
-            await self._change(f"change {', '.join(names)}", write)
+            await self._change(f"change {', '.join(names)}{note}", write)
 
 
 async def _unless_missing(lookup: Awaitable[T]) -> T | None:

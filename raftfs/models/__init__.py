@@ -539,7 +539,9 @@ class TokenRequest(_Request):
     - ``requests_per_s``: the rate limit in requests per second; 0 means unlimited.
     - ``s3_secret``: creates an S3 key with the ID ``name`` and this secret, of 8 to 128 printable ASCII characters.
       With ``sha256``, it is a generated secret of 40 letters and digits, from which that token was derived.
-    - ``replace``: if a different token has this name, revoke it in the same step.
+    - ``replace``: if a different token has this name, revoke it and its service accounts in the same step.
+    - ``rotate``: change only the secret of an existing token, which keeps its service accounts and its expiry.
+      ``grants``, ``requests_per_s`` and ``issuer`` must be its current ones. Requires data format 7.
     - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
       administrator can allow that.
 
@@ -554,6 +556,7 @@ class TokenRequest(_Request):
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
     s3_secret: str | None = None
     replace: bool | None = None
+    rotate: bool | None = None
     issuer: bool | None = None
 
     @model_validator(mode="after")

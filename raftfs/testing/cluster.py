@@ -21,9 +21,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from raftfs.disk import remote_spellings
-from raftfs.errors import ConfigError, RaftfsError, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.net.tls import client_context
-from raftfs.net.tokens import read_or_create_token
+from raftfs.net.tokens import make_s3_secret, read_or_create_token
 from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster_directory
 from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
 from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_processes
@@ -233,12 +233,17 @@ class LocalCluster:
             self._create_s3_key()
 
     def _create_s3_key(self, secret: str | None = None) -> None:
-        """Create the S3 access key. A new cluster starts with the oldest format, so retry until it supports S3 keys."""
+        """Create the S3 access key, or give it a new secret if the file of the old one was deleted. A new cluster
+        starts with the oldest format, so retry until it supports S3 keys."""
         deadline = time.monotonic() + READY_S_MAX
         with self.client() as client:
             while True:
                 try:
                     secret = client.admin.tokens.create(_S3_KEY_NAME, ["admin:/"], token=secret, s3=True)
+                    break
+                except AlreadyExists:
+                    secret = secret or make_s3_secret()
+                    client.admin.tokens.rotate(_S3_KEY_NAME, secret)
                     break
                 except UpgradeUnfinished:
                     if time.monotonic() > deadline:

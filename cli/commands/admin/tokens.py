@@ -97,7 +97,7 @@ def create(
     s3: _S3 = False,
     personal: _Personal = False,
     replace: Annotated[
-        bool, typer.Option("--replace", help="If NAME exists, revoke it in the same step, to rotate or change it.")
+        bool, typer.Option("--replace", help="If NAME exists, revoke it and its service accounts in the same step.")
     ] = False,
     expires: Annotated[
         str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
@@ -177,6 +177,9 @@ class _NewCredential(NamedTuple):
 async def _register(wanted: _NewCredential, client: AsyncClient) -> tuple[str | None, bool]:
     """Return the credential's secret, if it has one, and whether the cluster has access control."""
     has_auth = await _has_access_control(client)  # first, because the caller may replace its own token
+    accounts = []
+    if wanted.replace:
+        accounts = [one.name for one in await client.admin.tokens.list() if one.parent == wanted.name]
     secret = None
     if wanted.is_certificate:
         await client.admin.tokens.allow_certificate(
@@ -193,6 +196,8 @@ async def _register(wanted: _NewCredential, client: AsyncClient) -> tuple[str | 
             replace=wanted.replace,
             issuer=wanted.is_issuer,
         )
+    if accounts:
+        output.say(f"raftfs: replacing {wanted.name} revokes its service accounts: {', '.join(accounts)}")
     if has_auth and not output.is_json_mode():
         await _report_inherited_limits(client, wanted.name, wanted.expires_s, wanted.rate)
     return secret, has_auth

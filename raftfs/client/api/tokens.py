@@ -15,6 +15,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     ConfigError,
     InvalidRequest,
+    NotFound,
     UpgradeUnfinished,
 )
 from raftfs.models import (
@@ -51,7 +52,7 @@ class Tokens(Namespace[C]):
         - ``requests_per_s``: the token's rate limit on each node. 0 means unlimited.
         - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``s3_secret``
           can retrieve the secret key later.
-        - ``replace``: if a different token has this name, revoke it in the same step.
+        - ``replace``: if a different token has this name, revoke it and its service accounts in the same step.
         - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
           administrator can allow that.
 
@@ -83,6 +84,34 @@ class Tokens(Namespace[C]):
                 ) from None
             raise
         return token
+
+    @call()
+    async def rotate(self, name: str, secret: str, *, timeout: float | None = None) -> None:
+        """Give the S3 key ``name`` a new secret of 8 to 128 printable ASCII characters, in one step. The old secret and
+        its temporary keys stop working. The key keeps its permissions, expiry and service accounts, so revoke a stolen
+        key instead.
+
+        Raises NotFound, Forbidden, PreconditionFailed for a user or service account, and UpgradeUnfinished if the
+        cluster's data format is older than 7.
+        """
+        if not CHOSEN_S3_SECRET.fullmatch(secret):
+            raise InvalidRequest(CHOSEN_S3_SECRET_RULE)
+        tokens = (await self._get("/v1/tokens", TokenList, timeout)).tokens
+        key = next((one for one in tokens if one.name == name and one.s3), None)
+        if key is None:
+            raise NotFound(f"there is no S3 key {name!r}", outcome="not_applied")
+        grants = [f"{grant.role}:{grant.prefix}" for grant in key.grants]
+        try:
+            await self._register_credential(
+                name, grants, None, key.requests_per_s, timeout, s3_secret=secret, rotate=True, issuer=key.issuer
+            )
+        except InvalidRequest:  # an older node does not understand the request
+            if ((await Cluster(self._client).status(timeout=timeout)).format or 0) >= Since.KEY_ROTATION:
+                raise
+            raise UpgradeUnfinished(
+                f"rotating a secret requires data format {Since.KEY_ROTATION}: upgrade all members",
+                outcome="not_applied",
+            ) from None
 
     @call(was="token_list")
     async def list(self, *, timeout: float | None = None) -> builtins.list[TokenEntry]:

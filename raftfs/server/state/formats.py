@@ -166,6 +166,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
         "is_secret_chosen": Since.CHOSEN_SECRETS,
         "replace": Since.CHOSEN_SECRETS,
         "is_issuer": Since.LINEAGE,
+        "is_rotation": Since.KEY_ROTATION,
     },
     Transaction: {
         "marker": Since.STANDBY,

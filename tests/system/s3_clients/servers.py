@@ -56,7 +56,7 @@ def raftfs(directory: Path, port: int) -> list[str | Path]:
 
 @contextmanager
 def running(
-    server: Callable[[Path, int], list[str | Path]], directory: Path, **variables: str
+    server: Callable[[Path, int], list[str | Path]], directory: Path, secret: str = SECRET, **variables: str
 ) -> Iterator[dict[str, str]]:
     """Run a server with these further environment variables, and yield the arguments for ``boto3.client``."""
     (port,) = free_ports(1)
@@ -64,13 +64,13 @@ def running(
     if not os.path.exists(command[0]):
         skip_unsupported(f"{command[0]} is not installed: see scripts/clients.sh")
     environment = {
-        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
+        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": secret,
         "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
-        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": SECRET, **variables,
+        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": secret, **variables,
     }  # fmt: skip
     options = {
         "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
-        "aws_secret_access_key": SECRET,
+        "aws_secret_access_key": secret,
     }  # fmt: skip
     s3 = boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options)
 

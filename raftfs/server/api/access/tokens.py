@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from raftfs import permissions
 from raftfs.compatibility.formats import Since
-from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
@@ -109,7 +109,7 @@ class TokenRoutes(RouteGroup):
         text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions. "
         "The new token expires no later than yours, and shares your rate limit, unless yours is an issuer.",
         body=TokenRequest,
-        raises=(AlreadyExists, NotFound),
+        raises=(AlreadyExists, NotFound, PreconditionFailed, UpgradeUnfinished),
         responses={
             201: ResponseSpec("The token was created.", TokenEntry),
             200: ResponseSpec("The token already exists.", TokenEntry),
@@ -129,8 +129,9 @@ class TokenRoutes(RouteGroup):
             requests_per_s=body.requests_per_s,
             s3_secret=body.s3_secret,
             is_secret_chosen=is_secret_chosen,
-            replace=bool(body.replace),
+            replace=bool(body.replace or body.rotate),
             is_issuer=bool(body.issuer),
+            is_rotation=bool(body.rotate),
         )
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.token(name=body.name)

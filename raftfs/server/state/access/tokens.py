@@ -128,6 +128,33 @@ def delete_obsolete_tokens(db: sqlite3.Connection, meta: StateMeta, name: str, d
     delete_tokens_by_id(db, [token for (token,) in rows])
 
 
+def has_same_permissions(existing: Token, command: TokenCreate) -> bool:
+    """Return True if ``existing`` is an ordinary token that the command would leave as it is, except for its secret."""
+    if not existing.is_ordinary or existing.digest is None or command.digest is None:
+        return False
+    if (existing.requests_per_s, existing.is_issuer) != (command.requests_per_s, command.is_issuer):
+        return False
+    return set(existing.grants) == set(command.grants)
+
+
+def retire_secret(db: sqlite3.Connection, token: Token) -> None:
+    """Delete a token but not its service accounts. The same command must ``hand_over`` those."""
+    _delete_rows(db, "id = ?", (token.id,))
+
+
+def hand_over(db: sqlite3.Connection, retired: Token, successor: int) -> None:
+    """Complete a rotation: give a retired token's service accounts, possessions and time of creation to its successor.
+
+    The successor has a new id, so that the running requests, watches and temporary keys of the old secret end exactly
+    as after a revocation."""
+    ids = {"old": retired.id, "new": successor}
+    db.execute("UPDATE token SET parent = :new WHERE parent = :old AND kind IS NULL", ids)
+    db.execute("UPDATE owner SET token = :new WHERE token = :old", ids)
+    db.execute("UPDATE owner SET account = :new WHERE account = :old", ids)
+    db.execute("UPDATE owner SET key = :new WHERE kind = 'token' AND key = :old", ids)
+    db.execute("UPDATE token SET created_ms = ? WHERE id = ?", (retired.created_ms, successor))
+
+
 def check_token_capacity(db: sqlite3.Connection, meta: StateMeta) -> None:
     """Reject the command unless the cluster can have another ordinary token. Requires format 6."""
     query = "SELECT count(*) FROM token WHERE kind IS NULL AND coalesce(expires_at_ms > ?, 1)"
@@ -306,6 +333,7 @@ class Tokens:
         rules = self._meta.rules
         validate_token_create(command, rules)
         existing, caller = find_token(self._db, name=command.name), load_token(self._db, self._meta.token)
+        rotated = self._check_rotation(existing, command) if command.is_rotation else None
         if existing is not None and self._is_unexpired(existing):
             if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
                 return Result(Code.OK, self._meta.revision)
@@ -322,19 +350,26 @@ class Tokens:
         ).fetchone()
         if count - expired >= rules.tokens_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
+        if rotated is not None:
+            retire_secret(self._db, rotated)
         if self._meta.format >= Since.LINEAGE:
             delete_obsolete_tokens(self._db, self._meta, command.name, command.digest)
         else:
             self._delete("expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
         expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
-        self._db.execute(
+        if rotated is not None and rotated.expires_at_ms is not None:
+            expiry_ms = min(rotated.expires_at_ms, expiry_ms or rotated.expires_at_ms)
+        token_id = self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
             " VALUES (?, ?, ?, ?, ?, ?)",
             (command.name, _encode(command.grants), command.digest, self._meta.clock_ms, expiry_ms,
              command.requests_per_s),
-        )  # fmt: skip
+        ).lastrowid  # fmt: skip
+        assert token_id is not None
         if command.s3_secret is not None:
-            self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (command.s3_secret,))
+            self._db.execute("INSERT INTO s3_key VALUES (?, ?)", (token_id, command.s3_secret))
+        if rotated is not None:
+            hand_over(self._db, rotated, token_id)
         if command.is_issuer:
             self._db.execute("UPDATE token SET is_issuer = 1 WHERE name = ?", (command.name,))
         if caller is not None and (creator := caller.person or caller.creator) is not None:
@@ -343,6 +378,18 @@ class Tokens:
                 (creator.provider, creator.subject, creator.name, command.name),
             )
         return Result(Code.CREATED, self._meta.revision)
+
+    def _check_rotation(self, existing: Token | None, command: TokenCreate) -> Token:
+        """Return the token that gets a new secret. Other changes would also widen or narrow its service accounts."""
+        if existing is None or not self._is_unexpired(existing):
+            raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
+        if not has_same_permissions(existing, command):
+            raise Rejected(
+                Code.PRECONDITION_FAILED,
+                f"a rotation changes only the secret of an ordinary token, but {command.name!r} is of another kind, or "
+                "would get other grants or limits",
+            )
+        return existing
 
     def revoke(self, command: TokenRevoke) -> Result:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []

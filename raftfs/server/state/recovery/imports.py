@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from raftfs import paths, permissions
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
 from raftfs.server.state.access.dependents import (
     check_account_details,
@@ -29,7 +30,10 @@ from raftfs.server.state.access.tokens import (
     delete_obsolete_tokens,
     find_s3_secret,
     find_token,
+    hand_over,
+    has_same_permissions,
     load_token,
+    retire_secret,
     validate_token_create,
 )
 from raftfs.server.state.access.users import check_new_secret, check_policy_names, encode_policy_names, store_secret
@@ -124,6 +128,11 @@ class ConfigurationImporter:
         elif existing is not None and _is_same_user(existing, command):
             token_id = existing.id
             self._replace_secret(existing, command)
+        elif existing is not None and self._is_rotated(existing, command):
+            self._check_new_token(command, existing)
+            retire_secret(self._db, existing)
+            token_id = self._replace_token(command)
+            hand_over(self._db, existing, token_id)
         else:  # the grants of an ordinary token's id never change
             self._check_new_token(command, existing)
             token_id = self._replace_token(command)
@@ -246,6 +255,14 @@ class ConfigurationImporter:
         grants = [] if existing.parent else existing.grants
         stored = (grants, existing.digest, existing.requests_per_s, find_s3_secret(self._db, token.name))
         return is_same_kind and stored == (token.grants, token.digest, token.requests_per_s, token.s3_secret)
+
+    def _is_rotated(self, existing: Token, command: ImportToken) -> bool:
+        """Return True if the source has rotated the token's secret. A replacement has a new time of creation."""
+        if self._meta.format < Since.KEY_ROTATION or self._has_expired(existing.expires_at_ms):
+            return False
+        if command.parent or command.policies is not None or command.bindings is not None:
+            return False
+        return existing.created_ms == command.created_ms and has_same_permissions(existing, command.token)
 
     def _check_new_token(self, command: ImportToken, existing: Token | None) -> None:
         token, rules = command.token, self._meta.rules

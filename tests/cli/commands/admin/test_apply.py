@@ -116,6 +116,23 @@ def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:
     assert fs.token_s3_secret("rotated") == SECRET
 
 
+def test_only_a_new_secret_keeps_the_service_accounts_of_a_key(raftfs: Raftfs, fs: Client) -> None:
+    text = '[[keys]]\nid = "parent"\nsecret_file = "secret"\ngrants = ["writer:/b", "{}:/a"]'
+    Path("secret").write_text("first secret")
+    converge(raftfs, text.format("writer"))
+    account = fs.admin.service_accounts.create("child", SECRET, parent="parent")
+    Path("secret").write_text("second secret")
+    assert converge(raftfs, text.format("writer")) == ["change secret (keeps the service accounts child)"]
+    assert fs.admin.tokens.s3_secret("parent") == "second secret"
+    assert fs.admin.service_accounts.list("parent") == [account]
+    assert converge(raftfs, text.format("admin")) == ["change grants (revokes the service accounts child)"]
+    assert fs.admin.service_accounts.list("parent") == []
+
+    fs.admin.service_accounts.create("child", SECRET, parent="parent")
+    assert "revokes its service accounts: child" in raftfs("token", "create", "parent", "--s3", "--replace").err
+    assert fs.admin.service_accounts.list("parent") == []
+
+
 def test_users_policies_and_tokens_converge(raftfs: Raftfs, fs: Client) -> None:
     text = """
         policies = [{name = "web", file = "web.json"}]
