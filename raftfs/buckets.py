@@ -146,6 +146,20 @@ def is_bucket_path(path: str) -> bool:
     return len(path) > 1 and bucket_of(path) is None
 
 
+def prefix_of_alias(version_id: str) -> str | None:
+    """Return the start of the generated ID for which a decimal ID is the alias; None if it cannot be an alias."""
+    if not (version_id.isascii() and version_id.isdigit() and len(version_id) <= 18):
+        return None
+    return f"{int(version_id):016x}"
+
+
+def names_version(requested: str, version_id: str) -> bool:
+    """Return True if ``requested`` is the ID ``version_id`` or its alias."""
+    if requested == version_id:
+        return True
+    return len(version_id) == 32 and version_id[:16] == prefix_of_alias(requested)
+
+
 def decode_versioning(metadata: Mapping[str, str]) -> Versioning:
     """Return the versioning in the metadata of a bucket's directory. Raises MalformedSetting."""
     status = decode_setting(metadata, "versioning")

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs import paths
-from raftfs.buckets import NULL_ID, Versioning, bucket_of
+from raftfs.buckets import NULL_ID, Versioning, bucket_of, names_version
 from raftfs.server.state.commands import HistoryPolicy, Stat
 from raftfs.server.state.queries.path_history import (
     PastVersion,
@@ -29,7 +29,7 @@ from raftfs.server.state.storage.history_policies import find_history_policy
 from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, find_kept_position
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.schema import INTEGER_MAX
-from raftfs.server.state.storage.version_ids import load_versioning, names_version
+from raftfs.server.state.storage.version_ids import load_versioning
 
 
 class HistoryTooLong(Exception):

@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from raftfs import paths
+from raftfs.buckets import prefix_of_alias
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
-from raftfs.server.state.storage.version_ids import prefix_of_alias
 
 _OWN_COLUMNS: Final = "id, path, since, until, ended_ms, removed, origin, version_id, due_ms, read_at"
 

@@ -27,20 +27,6 @@ def make_version_id(revision: int, digest: bytes, *, has_alias: bool) -> str:
     return f"{number:016x}{digest[:8].hex()}"
 
 
-def prefix_of_alias(version_id: str) -> str | None:
-    """Return the start of the generated ID for which a decimal ID is the alias; None if it cannot be an alias."""
-    if not (version_id.isascii() and version_id.isdigit() and len(version_id) <= 18):
-        return None
-    return f"{int(version_id):016x}"
-
-
-def names_version(requested: str, version_id: str) -> bool:
-    """Return True if ``requested`` is the ID ``version_id`` or its alias."""
-    if requested == version_id:
-        return True
-    return len(version_id) == 32 and version_id[:16] == prefix_of_alias(requested)
-
-
 def load_versioning(db: sqlite3.Connection, path: str, revision: int | None = None) -> Versioning:
     """Return the versioning of the bucket that contains ``path``, now or at a revision. Raises MalformedSetting, and
     with a revision, Pruned."""

@@ -15,7 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftfs import paths
-from raftfs.buckets import MalformedSetting, is_bucket_path, reserved_part, without_reserved_keys
+from raftfs.buckets import MalformedSetting, is_bucket_path, names_version, reserved_part, without_reserved_keys
 from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
 from raftfs.revisions import FileRevision
 from raftfs.server.state import commands
@@ -63,7 +63,6 @@ from raftfs.server.state.storage.locked_versions import (
 )
 from raftfs.server.state.storage.namespace import VersionRecord, VersionRow
 from raftfs.server.state.storage.version_changes import record_version_change
-from raftfs.server.state.storage.version_ids import names_version
 from raftfs.server.state.versioning.keeper import VersionKeeper
 
 Handler = Callable[[Any], Result]
