@@ -19,6 +19,7 @@ from raftfs.backup.restore import restore, restore_paths, restore_secrets
 from raftfs.backup.result import Created, Restored
 from raftfs.backup.retention import Policy, Pruned, list_backups, prune
 from raftfs.backup.store import BackupDirectory, Source, local_backup_path
+from raftfs.backup.stored_versions import Version, list_versions, read_version
 from raftfs.backup.tar import TarSource
 from raftfs.backup.verify import Finding, Report, verify
 
@@ -32,12 +33,15 @@ __all__ = [
     "Report",
     "Restored",
     "Source",
+    "Version",
     "create",
     "create_tar",
     "create_tar_file",
     "list_backups",
+    "list_versions",
     "open_source",
     "prune",
+    "read_version",
     "restore",
     "restore_paths",
     "restore_secrets",

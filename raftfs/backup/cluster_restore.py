@@ -27,7 +27,16 @@ from raftfs.backup.tree_comparison import (
     pair_with_cluster,
 )
 from raftfs.backup.tree_replay import TreeReplay
-from raftfs.backup.version_restore import add_history, lock_in_force, report_lost_etags, warn_of_compliance_mode
+from raftfs.backup.version_restore import (
+    NOT_KEPT,
+    WITHOUT_HISTORY,
+    WITHOUT_LOCK,
+    add_history,
+    lock_in_force,
+    pair_with_cluster_histories,
+    report_lost_etags,
+    warn_of_compliance_mode,
+)
 from raftfs.client import AsyncClient
 from raftfs.client.api.object_lock import Retention
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
@@ -41,16 +50,13 @@ from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SnapshotR
 from raftfs.portable.configuration import SECTIONS, select_sections
 from raftfs.portable.configuration_writer import prepare_for_data, skip_counters, write_configuration, write_snapshot
 from raftfs.portable.omissions import Omissions
-from raftfs.portable.version_export import export_versions, pair_histories
+from raftfs.portable.version_export import export_versions
 from raftfs.portable.version_writer import Content, VersionWriter, WriteFailure, match_versions
-from raftfs.portable.versions import KeyHistory, StoredVersion, VersionRecord
-from raftfs.revisions import FileRevision, StoreRevision
+from raftfs.portable.versions import KeyHistory, VersionRecord
+from raftfs.revisions import StoreRevision
 
 _EARLY_SETTINGS: Final = ("history_age_s", "history_versions", "ignore_public_acls")
 """The settings that apply to versions as they are written. The snapshot schedule must not see an unfinished restore."""
-_NOT_KEPT: Final = "neither a history policy nor a lock keeps it now"
-_WITHOUT_LOCK: Final = "--no-object-lock was given"
-_WITHOUT_HISTORY: Final = "--no-history was given"
 
 
 class ClusterOptions(NamedTuple):
@@ -193,7 +199,7 @@ class ClusterRestore:
             self._omissions.add("directory", "it was created after the backup had started", path)
         if not self._options.object_lock:
             for lock in locks:
-                self._omissions.add("object lock configuration", _WITHOUT_LOCK, lock.path)
+                self._omissions.add("object lock configuration", WITHOUT_LOCK, lock.path)
             locks = []
         return whole.model_copy(update={"buckets": buckets, "locks": locks})
 
@@ -224,7 +230,7 @@ class ClusterRestore:
         """Add the noncurrent versions and the markers beneath the current files, and lock all versions."""
         options = self._options
         if not options.history:
-            self._omissions.add("old version", _WITHOUT_HISTORY, count=self._contents.info.versions)
+            self._omissions.add("old version", WITHOUT_HISTORY, count=self._contents.info.versions)
         async with VersionWriter(
             self._client,
             current="keep",
@@ -239,7 +245,7 @@ class ClusterRestore:
                 await add_history(writer, self._contents.chunks, path, history)
                 if not options.object_lock:
                     locked = sum(lock_in_force(line.record) is not None for line in history)
-                    self._omissions.add("lock", _WITHOUT_LOCK, path, count=locked)
+                    self._omissions.add("lock", WITHOUT_LOCK, path, count=locked)
         report_lost_etags(writer, self._omissions)
 
     async def _delete_snapshot_versions(self) -> None:
@@ -277,21 +283,10 @@ class ClusterRestore:
                 missing = found.count(None)
                 self.versions += len(found) - missing
                 if wanted.path not in self._failed.errors:
-                    self._omissions.add("old version", _NOT_KEPT, wanted.path, count=missing)
+                    self._omissions.add("old version", NOT_KEPT, wanted.path, count=missing)
 
-    async def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
-        """Yield the history of each path in the backup and in the cluster."""
-        async with (
-            aclosing(self._wanted_histories()) as in_backup,
-            aclosing(export_versions(self._client)) as in_cluster,
-        ):
-            async for pair in pair_histories(in_backup, in_cluster):
-                yield pair
-
-    async def _wanted_histories(self) -> AsyncGenerator[KeyHistory, None]:
-        for history in self._histories():
-            versions = [StoredVersion(line.record, FileRevision(0), StoreRevision(0), 0) for line in history]
-            yield KeyHistory(history[0].path, versions)
+    def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+        return pair_with_cluster_histories(self._client, self._histories(), paths.ROOT)
 
     async def _restore_directory_times(self) -> None:
         """Set the times again that the restore has changed by adding entries to the directories."""
@@ -312,11 +307,11 @@ class ClusterRestore:
                 if snapshot.locked and self._options.object_lock:
                     await write_snapshot(self._client, snapshot, copy.revision, self._omissions)
                 elif snapshot.locked:
-                    self._omissions.add("snapshot lock", _WITHOUT_LOCK, snapshot.name)
+                    self._omissions.add("snapshot lock", WITHOUT_LOCK, snapshot.name)
             elif _has_expired(snapshot):
                 self._omissions.add("snapshot", "it has expired", snapshot.name)
             elif not self._options.history:
-                self._omissions.add("snapshot", _WITHOUT_HISTORY, snapshot.name)
+                self._omissions.add("snapshot", WITHOUT_HISTORY, snapshot.name)
             elif not (self._may_replay_snapshots and reported):
                 self._omissions.add("snapshot", "the current files were restored without it", snapshot.name)
 
@@ -329,7 +324,7 @@ class ClusterRestore:
             self._client, rest, self._omissions, replace=self._is_unfinished, pause_rules=True
         )
         self.notes += describe_revived_access(made)
-        self.notes += await describe_paused_rules(self._client)
+        self.notes += await describe_paused_rules(self._client, paths.ROOT)
 
     # Failures and verification
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.backup.contents import BackupContents
 from raftfs.client import AsyncClient
 from raftfs.client.api.lifecycle import LifecycleRules
@@ -36,13 +37,14 @@ def describe_revived_access(changes: Sequence[Change]) -> list[str]:
     ]
 
 
-async def describe_paused_rules(client: AsyncClient) -> list[str]:
-    paused = [one.path for one in await LifecycleRules(client).list() if one.paused]
+async def describe_paused_rules(client: AsyncClient, top: str) -> list[str]:
+    paused = [one.path for one in await LifecycleRules(client).list() if one.paused and paths.is_inside(one.path, top)]
     if not paused:
         return []
+    command = "raftfs lifecycle resume" if top == paths.ROOT else f"raftfs lifecycle resume {shlex.quote(top)}"
     return [
         f"the lifecycle rules of {plural(len(paused), 'directory', 'directories')} ({_list_some(paused)}) are paused: "
-        "review them with `raftfs lifecycle list`, then run `raftfs lifecycle resume`"
+        f"review them with `raftfs lifecycle list`, then run `{command}`"
     ]
 
 

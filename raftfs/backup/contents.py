@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Generator
+from collections.abc import Container, Generator
 from itertools import groupby
 
 import msgspec
@@ -95,9 +95,9 @@ class BackupContents:
         """The highest revision and fencing token that the backed-up cluster is known to have used."""
         return self.configuration.counters or Counters(revision=self.header.revision)
 
-    def describe_gaps(self) -> list[str]:
-        """Return notes on what the backup lacks."""
-        notes = self.omissions.lines("not in the backup: ")
+    def describe_gaps(self, ignored: Container[str] = ()) -> list[str]:
+        """Return notes on what the backup lacks, except for the ``ignored`` kinds."""
+        notes = Omissions(one for one in self.omissions if one.what not in ignored).lines("not in the backup: ")
         return [format_1.LIMITS_NOTE, *notes] if self.header.format == 1 else notes
 
     def snapshot_records(self) -> list[SnapshotRecord]:

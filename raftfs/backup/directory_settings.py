@@ -14,7 +14,7 @@ from raftfs.backup.contents import BackupContents
 from raftfs.backup.locks import add_protection, missing_protection
 from raftfs.backup.manifest import DirectoryLine, FileLine, VersionLine
 from raftfs.backup.tree_comparison import BackupClusterPair, Root, current_tree, matches_backup
-from raftfs.backup.version_restore import lock_in_force
+from raftfs.backup.version_restore import describe_missing_locks, lock_in_force
 from raftfs.buckets import MalformedSetting, Versioning
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.buckets import HistoryPolicies
@@ -38,7 +38,7 @@ class _Bucket(NamedTuple):
     present: TreeEntry | None
 
 
-class BucketRestorer:
+class BucketSettingsRestorer:
     """A bucket that exists keeps its configuration. Only a full restore adds the settings that it lacks."""
 
     def __init__(self, client: AsyncClient, omissions: Omissions, *, is_full: bool) -> None:
@@ -109,7 +109,7 @@ class SettingsRestorer:
         self._omissions = omissions
         self._object_lock = object_lock
         self._is_full = is_full
-        self._without_lock = "see --object-lock" if object_lock is None else "--no-object-lock was given"
+        self._without_lock = describe_missing_locks(object_lock)
         self._policy_paths = {one.path for one in contents.configuration.history_policies or ()}
         self._new_directories = set[str]()  # those with a history policy
         self.notes: list[str] = []

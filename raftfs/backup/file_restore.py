@@ -16,7 +16,7 @@ from typing import Final, Literal, TypeAlias
 from raftfs import limits, paths
 from raftfs.backup.chunk_reader import BackupFileBody
 from raftfs.backup.contents import BackupContents
-from raftfs.backup.directory_settings import BucketRestorer
+from raftfs.backup.directory_settings import BucketSettingsRestorer
 from raftfs.backup.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.tree_comparison import (
@@ -89,7 +89,7 @@ class FileRestore:
         self._may_keep_authors = keeps_authors
         self._keeps_authors = False  # only if there are any, because it takes transactions
         self._batch_limit = BatchLimit()
-        self._buckets = BucketRestorer(client, omissions, is_full=is_full)
+        self._buckets = BucketSettingsRestorer(client, omissions, is_full=is_full)
         # The cluster's directories with object lock, whose metadata is kept, and the modes of their default retentions.
         self._locked_directories: dict[str, RetentionMode | None] = {}
         self._has_directory_times = False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import closing
 from typing import Final, NamedTuple
 
@@ -30,6 +30,8 @@ class PathOptions(NamedTuple):
     is_full: bool = False
     """The path is the root, and the cluster must have nothing else."""
     snapshot_revision: int | None = None
+    before_writing: Callable[[], Awaitable[None]] | None = None
+    """Called once it is known that no existing file conflicts with the backup."""
 
 
 class PathRestore:
@@ -94,6 +96,8 @@ class PathRestore:
                 self._omissions.add("S3 version ID", reason, pair.path)
 
     async def _prepare(self) -> None:
+        if self._options.before_writing is not None:
+            await self._options.before_writing()
         if self._options.object_lock:
             await run_in_thread(warn_of_compliance_mode, (line for _, line in self._settings.locked_files()))
         if not self._cluster.takes_versions:

@@ -1,19 +1,23 @@
 """Restores a whole backup into an empty cluster, or selected paths into a running one.
 
-A *complete* restore (``ClusterRestore``) brings back everything with its original IDs and times. Paths, and whole
-backups where that is not possible, are written as new versions (``FileRestore``).
+A *complete* restore brings back everything with its original IDs and times: a whole backup (``ClusterRestore``), or a
+bucket that the cluster lacks (``BucketRestore``). Other paths, and these where that is not possible, are written as new
+versions (``FileRestore``).
 """
 
 from __future__ import annotations
 
 import logging
+import shlex
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from raftfs import limits, paths
-from raftfs.backup.capabilities import find_capabilities
+from raftfs import buckets, limits, paths
+from raftfs.backup.bucket_restore import BucketOptions, BucketRestore
+from raftfs.backup.capabilities import Capabilities, find_capabilities
 from raftfs.backup.cluster_restore import ClusterOptions, ClusterRestore
 from raftfs.backup.configuration_restore import omit_secrets, omit_sections, restore_access
 from raftfs.backup.contents import BackupContents
@@ -28,8 +32,9 @@ from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.errors import Conflict, InvalidRequest, NotFound, StorageFull
 from raftfs.models.configuration import Section
-from raftfs.portable.configuration import select_paths
+from raftfs.portable.configuration import NOUNS, select_paths
 from raftfs.portable.omissions import Omissions
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +42,7 @@ _NEEDS_ADMIN: Final = "that requires admin:/ and data format 6"
 _IN_USE: Final = "that requires an empty cluster, and this one has been in use"
 _DIRECTORY_SECTIONS: Final[tuple[Section, ...]] = ("public_shares", "quotas")
 _CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "access_policies", "snapshots")
+_NOT_IN_BUCKETS: Final = frozenset(NOUNS[section] for section in (*_CLUSTER_SECTIONS, "tokens"))
 
 
 async def restore(
@@ -149,16 +155,24 @@ async def restore_paths(
     name: str | None = None,
     snapshot: str | None = None,
     object_lock: bool | None = None,
+    history: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
     """Restore selected files and directories to their original paths, or a single one to the path ``to``.
 
+    A bucket (a top-level directory) that the cluster lacks is restored completely, also under another name: with its
+    versions, their IDs, times and locks, and its settings, policy, quotas and paused lifecycle rules. That requires
+    ``admin:/`` and data format 6, and no ``snapshot``. It raises Conflict before the first write if the cluster's own
+    configuration would publish or delete the restored data. Of all other paths, the current files are restored as new,
+    private versions.
+
     - ``existing``: how to handle an existing file that differs from the backup. "refuse" raises AlreadyExists before
       anything is written, "skip" keeps the file, and "replace" overwrites it.
     - ``snapshot``: restore the files as they were in this snapshot of the backup.
-    - ``object_lock``: as for ``restore``, but off by default. A directory keeps the lifecycle rules and the default
-      retention that it already has, and they apply to the restored files.
+    - ``object_lock``: as for ``restore``. It is on by default only for a complete bucket whose original is not in the
+      cluster. A directory keeps the lifecycle rules and the default retention that it already has, and they apply to
+      the restored files.
 
     The other arguments are the same as for ``restore``. Files that are not in the backup are never deleted. A file
     where the backup has a directory, or vice versa, always raises AlreadyExists. A file that changes during the restore
@@ -174,12 +188,87 @@ async def restore_paths(
     roots = [Root(top, top if to is None else paths.normalize(to)) for top in tops]
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
         cluster = await find_capabilities(client)
-        omissions = Omissions()
-        selected = select_paths(contents.configuration, tops, Omissions())
-        omit_sections(selected, _DIRECTORY_SECTIONS, ONLY_COMPLETE, omissions)
         tree = None if snapshot is None else _find_snapshot(contents, snapshot)
-        options = PathOptions(existing, object_lock, concurrency, snapshot_revision=tree)
-        return await PathRestore(client, contents, roots, cluster, omissions, options).run(report)
+        omissions = Omissions()
+        complete: dict[Root, BucketRestore] = {}
+        if cluster.takes_versions and tree is None:
+            bucket_options = BucketOptions(existing, object_lock, history, concurrency)
+            for root in roots:
+                bucket = BucketRestore(client, contents, root, omissions, bucket_options)
+                if await bucket.inspect_cluster():
+                    complete[root] = bucket
+
+        async def restore_buckets() -> None:
+            for bucket in complete.values():
+                await bucket.run(report)
+
+        if others := [root for root in roots if root not in complete]:
+            options = PathOptions(
+                existing, object_lock, concurrency, snapshot_revision=tree, before_writing=restore_buckets
+            )
+            done = await _restore_current_files(client, contents, others, cluster, options, report)
+        else:
+            await restore_buckets()
+            done = Restored(contents.info, StoreRevision(0), written=0, same=0, skipped=0, size=0)
+        return _add_buckets(done, list(complete.values()), contents, omissions)
+
+
+async def _restore_current_files(
+    client: AsyncClient,
+    contents: BackupContents,
+    roots: list[Root],
+    cluster: Capabilities,
+    options: PathOptions,
+    report: ProgressCallback | None,
+) -> Restored:
+    omissions = Omissions()
+    selected = select_paths(contents.configuration, [root.top for root in roots], Omissions())
+    omit_sections(selected, _DIRECTORY_SECTIONS, ONLY_COMPLETE, omissions)
+    done = await PathRestore(client, contents, roots, cluster, omissions, options).run(report)
+    if not omissions:
+        return done
+    advice = dict.fromkeys(_advise_complete_restore(root, cluster, options) for root in roots)
+    return replace(done, notes=(*done.notes, *advice))
+
+
+def _advise_complete_restore(root: Root, cluster: Capabilities, options: PathOptions) -> str:
+    """Say why only the current files were restored, and how to get the rest."""
+    bucket = root.top if buckets.is_bucket_path(root.top) else buckets.bucket_of(root.top)
+    if not cluster.takes_versions:
+        reason = "a complete restore requires admin:/ and data format 6"
+    elif options.snapshot_revision is not None:
+        reason = "a snapshot has only the files of its time"
+    elif root.top == bucket and buckets.is_bucket_path(root.target):
+        reason = f"{root.target} exists, so only its current files were restored"
+    else:
+        reason = "only a whole bucket is restored completely"
+    words = shlex.join(["--path", bucket or "/BUCKET", "--to", "/NEW-NAME"])
+    return (
+        f"{reason}. To get all versions, IDs and settings, restore with `{words}`, or delete the bucket and restore it "
+        "under its own name. `raftfs backup cat` reads a single old version"
+    )
+
+
+def _add_buckets(
+    done: Restored, complete: list[BucketRestore], contents: BackupContents, omissions: Omissions
+) -> Restored:
+    """Add the results of the complete buckets to that of the other paths, or raise the error of one."""
+    if not complete:
+        return done
+    for bucket in complete:
+        bucket.raise_if_anything_failed()
+    notes = [*contents.describe_gaps(ignored=_NOT_IN_BUCKETS), *omissions.lines("not restored: ")]
+    notes += [note for bucket in complete for note in bucket.notes]
+    return replace(
+        done,
+        revision=max(done.revision, *(bucket.revision for bucket in complete)),
+        written=done.written + sum(bucket.written for bucket in complete),
+        same=done.same + sum(bucket.same for bucket in complete),
+        skipped=done.skipped + sum(bucket.skipped for bucket in complete),
+        size=done.size + sum(bucket.size for bucket in complete),
+        notes=(*notes, *done.notes),
+        versions=sum(bucket.versions for bucket in complete),
+    )
 
 
 def _find_snapshot(contents: BackupContents, name: str) -> int:

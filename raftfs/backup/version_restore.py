@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import aclosing
+from typing import Final
 
 import msgspec
 
@@ -11,14 +13,21 @@ from raftfs import limits
 from raftfs.backup.chunk_reader import BackupChunkReader, BackupFileBody
 from raftfs.backup.locks import missing_protection
 from raftfs.backup.manifest import BackupChunk, FileLine, VersionLine
+from raftfs.client import AsyncClient
 from raftfs.client.threads import run_in_thread
 from raftfs.models import ObjectLock
 from raftfs.portable.omissions import Omissions
+from raftfs.portable.version_export import export_versions, pair_histories
 from raftfs.portable.version_writer import Content, VersionWriter
-from raftfs.portable.versions import VersionRecord
+from raftfs.portable.versions import KeyHistory, StoredVersion, VersionRecord
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.wording import plural
 
 log = logging.getLogger(__name__)
+
+NOT_KEPT: Final = "neither a history policy nor a lock keeps it now"
+WITHOUT_LOCK: Final = "--no-object-lock was given"
+WITHOUT_HISTORY: Final = "--no-history was given"
 
 
 def as_version(line: FileLine) -> VersionLine:
@@ -44,6 +53,26 @@ async def add_history(
 
     located: dict[str, BackupChunk] = {chunk.digest: chunk for line in history for chunk in line.chunks}
     await writer.add(path, records, read)
+
+
+async def pair_with_cluster_histories(
+    client: AsyncClient, histories: Iterable[list[VersionLine]], top: str
+) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+    """Yield the history of each path at and below ``top``, in the backup and in the cluster."""
+
+    async def wanted() -> AsyncGenerator[KeyHistory, None]:
+        for history in histories:
+            versions = [StoredVersion(line.record, FileRevision(0), StoreRevision(0), 0) for line in history]
+            yield KeyHistory(history[0].path, versions)
+
+    async with aclosing(wanted()) as in_backup, aclosing(export_versions(client, top)) as in_cluster:
+        async for pair in pair_histories(in_backup, in_cluster):
+            yield pair
+
+
+def describe_missing_locks(object_lock: bool | None) -> str:
+    """Return why locks are left out. ``object_lock`` is None if the user has not chosen."""
+    return "see --object-lock" if object_lock is None else WITHOUT_LOCK
 
 
 def report_lost_etags(writer: VersionWriter, omissions: Omissions) -> None:

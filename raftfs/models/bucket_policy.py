@@ -118,6 +118,21 @@ def _statements_of(document: str | None) -> list[Any]:
     return statements if isinstance(statements, list) else [statements]
 
 
+def with_bucket_name(document: str, old: str, new: str) -> str:
+    """Return a valid policy of the bucket ``old`` with resources that name the bucket ``new`` instead."""
+
+    def rename(resource: str) -> str:
+        arn, slash, pattern = resource.partition("/")
+        return _ARN + new + slash + pattern if arn == _ARN + old else resource
+
+    policy = json.loads(document)
+    statements = policy["Statement"]
+    for statement in statements if isinstance(statements, list) else [statements]:
+        resources = statement["Resource"]
+        statement["Resource"] = rename(resources) if isinstance(resources, str) else list(map(rename, resources))
+    return json.dumps(policy, ensure_ascii=False, separators=(",", ":"))
+
+
 def statement_label(number: int, statement: Any) -> str:
     sid = statement.get("Sid") if isinstance(statement, dict) else None
     return f"statement {number}" + (f" ({sid!r})" if sid else "")

@@ -13,7 +13,7 @@ from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
 from raftfs.errors import Conflict, RaftfsError
 from raftfs.portable.versions import KeyHistory, StoredVersion, VersionLock, VersionRecord
 
-CurrentFiles = Literal["keep", "advance", "replace"]
+CurrentFiles = Literal["keep", "add", "advance", "replace"]
 
 _FIRST_POSITION: Final = 10_000
 """Even in a new cluster, a file that is written here has this many positions beneath it for older versions."""
@@ -216,6 +216,8 @@ class KeyPlanner:
         simply write over."""
         if wanted is None or self._newest is None:
             return False
+        if self._options.current == "add":
+            return self._current is not None
         if copy is not None:
             is_hidden_by_others = copy is not self._newest and all(
                 one in self._others for one in self._present.versions if one.position > copy.position

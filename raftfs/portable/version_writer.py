@@ -140,8 +140,8 @@ class VersionWriter:
 
     - ``current``: "keep" never changes the current files, and adds versions only beneath them. "advance" writes or
       deletes the current file, unless the cluster has a newer entry that the history lacks; that path fails with
-      Conflict. "replace" does so in any case, and also replaces an outdated noncurrent entry with the ID null. Every
-      change is conditional on what was looked up.
+      Conflict. "add" fails like that only if the path has another current file. "replace" never does, and also replaces
+      an outdated noncurrent entry with the ID null. Every change is conditional on what was looked up.
     - ``deletes_others``: permanently delete the versions and markers of a path that its history lacks, unless locked.
     - ``locks``: if False, ignore the records' locks.
     - ``on_failure``: receives what the cluster rejects or the source cannot read. Without it, the error is raised.

@@ -60,10 +60,10 @@ async def test_directory_mtimes_survive_a_restore(sites: tuple[AsyncClient, Asyn
     await backup.create(old, tmp_path / "backup")
     with closing(backup.open_source(tmp_path / "backup")) as source:
         await backup.restore(new, source)
-        await backup.restore_paths(new, source, ["/set"], to="/again")
-        await backup.restore_paths(new, source, ["/outdated"], to="/updated")
+        await backup.restore_paths(new, source, ["/set"], to="/copies/again")
+        await backup.restore_paths(new, source, ["/outdated"], to="/copies/updated")
     assert (await new.stat("/outdated")).names_changed_ms == changed_ms
-    for path, expected_ms in {"/set": 10**6, "/again": 10**6, "/updated": changed_ms}.items():
+    for path, expected_ms in {"/set": 10**6, "/copies/again": 10**6, "/copies/updated": changed_ms}.items():
         entry = await new.stat(path)
         assert not entry.names_changed_ms
         assert round(float(entry.metadata["mtime"]) * 1000) == expected_ms

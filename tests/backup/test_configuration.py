@@ -95,7 +95,7 @@ async def test_restored_paths_get_locks_only_on_request_and_keep_their_rules(tmp
         before = await locks(client)
         assert "--object-lock" in "".join((await backup.restore_paths(client, source, ["/worm"], to="/copy")).notes)
         assert "not restored to another path" in "".join(
-            (await backup.restore_paths(client, source, ["/logs"], to="/logs2")).notes
+            (await backup.restore_paths(client, source, ["/logs"], to="/copies/logs")).notes
         )
         assert "can delete restored files" in "".join((await backup.restore_paths(client, source, ["/logs"])).notes)
         assert [(one.path, one.rules) for one in await client.lifecycle_list()] == [("/logs", RULES)]

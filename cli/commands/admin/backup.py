@@ -1,4 +1,4 @@
-"""``raftfs backup``: create, verify, restore, list and prune backups of a cluster, and create keys for them."""
+"""``raftfs backup``: create, verify, restore, list, read and prune backups of a cluster, and create keys for them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.progress import Quiet, open_progress_meter
 
 if TYPE_CHECKING:
-    from raftfs.backup import Created, Existing, Report, Restored
+    from raftfs.backup import Created, Existing, Report, Restored, Version
     from raftfs.client import AsyncClient
 
 STDIO: Final = "-"
@@ -45,7 +45,8 @@ WithObjectLock = Annotated[
     bool | None,
     typer.Option(
         "--object-lock/--no-object-lock",
-        help="Restore object lock, retentions and legal holds. Default: yes, except with --path.",
+        help="Restore object lock, retentions and legal holds. Default: yes; with --path, only for a bucket "
+        "that the cluster no longer has.",
         show_default=False,
     ),
 ]
@@ -278,6 +279,9 @@ def restore(
     With admin:/, a restore to an empty cluster includes versions, snapshots and configuration, and with --identity also
     the credentials. Lifecycle rules stay paused until `raftfs lifecycle resume`.
 
+    So does --path for a bucket that the cluster lacks, also with --to under another name: it gets its versions, their
+    IDs, its policy and its settings back. Of any other path, the current files are restored as new versions.
+
     Existing files are overwritten only with --replace, and are never deleted. Every restored file is then verified
     against the backup. To resume an interrupted restore, run the command again.
     """
@@ -300,17 +304,17 @@ def restore(
         closing(backups.open_source(source)) as opened,
         open_progress_meter("restored", quiet=quiet, to_stdout=True) as meter,
     ):
-        options: dict[str, Any] = {"name": backup, "report": meter.add_transfer(), "concurrency": jobs}
+        options: dict[str, Any] = {
+            "name": backup,
+            "history": not no_history,
+            "report": meter.add_transfer(),
+            "concurrency": jobs,
+        }
 
         async def work(client: AsyncClient) -> Restored:
             if not path:
                 return await backups.restore(
-                    client,
-                    opened,
-                    identity=identity,
-                    object_lock=object_lock is not False,
-                    history=not no_history,
-                    **options,
+                    client, opened, identity=identity, object_lock=object_lock is not False, **options
                 )
             existing: Existing = "refuse"
             if replace:
@@ -345,10 +349,33 @@ def _restore_secrets(source: Path, identity: Path, name: str | None) -> None:
 
 
 @app.command("list")
-def list_(directory: BackupDir, json: output.Json = False) -> None:
-    """List the backups in a directory, oldest first."""
+def list_(
+    directory: Annotated[
+        Path,
+        typer.Argument(
+            metavar="DIR", help="A backup directory or, with --path, a .tar file.", parser=_parse_backup_path
+        ),
+    ],
+    path: Annotated[
+        str | None,
+        typer.Option(
+            "--path",
+            metavar="PATH",
+            help="List the versions at and below this path instead, such as /BUCKET/KEY.",
+            callback=store_paths.strip_store_prefix,
+        ),
+    ] = None,
+    name: Name = None,
+    json: output.Json = False,
+) -> None:
+    """List the backups in a directory, oldest first, or with --path the versions of files in one backup."""
     from raftfs import backup
 
+    if path is not None:
+        _list_versions(directory, path, name)
+        return
+    if name is not None:
+        raise typer.BadParameter("--backup requires --path")
     infos = backup.list_backups(directory)
     rows: list[tuple[object, ...]] = [
         (info.name, info.revision, _utc_time(info.created_ms), info.files, info.directories, info.size)
@@ -356,6 +383,45 @@ def list_(directory: BackupDir, json: output.Json = False) -> None:
     ]
     headings = ("NAME", "REVISION", "TIME", "FILES", "DIRECTORIES", "BYTES")
     output.result({"backups": infos}, *output.align_columns([headings, *rows], right=[1, 3, 4, 5]))
+
+
+def _list_versions(source: Path, path: str, name: str | None) -> None:
+    from raftfs import backup
+
+    with closing(backup.open_source(source)) as opened:
+        versions = backup.list_versions(opened, path, name=name)
+    rows = [(one.version_id, _utc_time(one.modified_ms), one.size, _describe_state(one), one.path) for one in versions]
+    headings = ("VERSION ID", "TIME", "BYTES", "STATE", "PATH")
+    output.result({"versions": versions}, *output.format_table(headings, rows, right=[2]))
+
+
+def _describe_state(version: Version) -> str:
+    if version.is_marker:
+        return "delete marker"
+    return "current" if version.is_current else "noncurrent"
+
+
+@app.command()
+def cat(
+    source: BackupSource,
+    path: Annotated[str, store_paths.path_argument(help="The file. An S3 object is /BUCKET/KEY.")],
+    version_id: Annotated[
+        str | None, typer.Option(metavar="ID", help="The version to read. Default: the current one.")
+    ] = None,
+    name: Name = None,
+    json: output.Json = False,
+) -> None:
+    """Write a file or one of its old versions from a backup to standard output. Does not need a cluster.
+
+    `raftfs backup list --path` shows the IDs. Without --backup, a version is read from the newest backup that has it.
+    The data is verified as it is read, so the output is complete only if the exit status is 0.
+    """
+    from raftfs import backup
+
+    with closing(backup.open_source(source)) as opened, output.exit_on_broken_pipe():
+        for piece in backup.read_version(opened, path, version_id, name=name):
+            sys.stdout.buffer.write(piece)
+        sys.stdout.buffer.flush()
 
 
 @app.command()

@@ -46,6 +46,11 @@ AFTER_RECOVERY = [
     Exclusion("API .*", r"headers\.content-length", "Revisions have more digits. The bodies themselves are compared."),
 ]
 
+UNDER_ANOTHER_NAME = [
+    *_EACH_RESPONSE,
+    Exclusion(".*", r"headers\.content-length", "Listings and errors name the bucket. ContentLength is compared."),
+]
+
 AFTER_IMPORT = [
     *_EACH_RESPONSE,
     Exclusion(

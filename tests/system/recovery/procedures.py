@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -60,6 +61,16 @@ class Operator:
 
     def restore_backup(self, target: LocalCluster) -> Command:
         return self._command("backup", "restore", self.backups, "--identity", self._identity, *_connection(target))
+
+    def restore_buckets(self, target: LocalCluster, buckets: Sequence[str], *options: str) -> Command:
+        selected = [f"--path=/{bucket}" for bucket in buckets]
+        return self._command("backup", "restore", self.backups, *selected, *options, *_connection(target))
+
+    def list_versions(self, path: str, *options: str) -> Command:
+        return self._command("backup", "list", self.backups, "--path", path, *options)
+
+    def read_version(self, path: str, version_id: str) -> Command:
+        return self._command("backup", "cat", self.backups, path, "--version-id", version_id)
 
     def resume_rules(self, target: LocalCluster) -> Command:
         return self._command("rule", "resume", *_connection(target))

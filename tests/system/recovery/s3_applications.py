@@ -21,6 +21,8 @@ from tests.support.clusters import wait_until
 from tests.support.host_resources import MIB
 from tests.system.recovery import programs
 
+BUCKETS = ("documents", "assets", "paused", "records")
+"""Those of ``VersionedApplication``."""
 ODD_KEY = "odd näme/b c+d&e%20.txt"
 _PUBLIC_READ = {
     "Effect": "Allow",

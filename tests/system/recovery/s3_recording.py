@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -28,6 +29,21 @@ def record_s3(responses: Responses, url: str, key: AccessKey) -> None:
     recorder = _Recorder(responses, url, key)
     for bucket in recorder.call("list_buckets")["Buckets"]:
         recorder.record_bucket(bucket["Name"])
+
+
+def record_buckets(url: str, key: AccessKey, buckets: Sequence[str], suffix: str = "") -> Responses:
+    """Record the buckets whose names end with ``suffix`` as if they did not."""
+    responses = Responses()
+    recorder = _Recorder(responses, url, key)
+    for bucket in buckets:
+        recorder.record_bucket(bucket + suffix)
+    responses.by_request = {
+        request.replace(suffix, ""): {
+            name: value.replace(suffix, "") if isinstance(value, str) else value for name, value in fields.items()
+        }
+        for request, fields in responses.by_request.items()
+    }
+    return responses
 
 
 class _Recorder:

@@ -36,10 +36,10 @@ class RaftfsSite:
 
     def __init__(self, cluster: LocalCluster, root: Client, home: Path) -> None:
         self.cluster = cluster
-        self.owner = _create_key(root, "owner", "admin:/")
-        application_key = _create_key(root, "application", "writer:/")
+        self.owner = create_key(root, "owner", "admin:/")
+        application_key = create_key(root, "application", "writer:/")
         self.application = VersionedApplication(cluster.url_of("s3"), self.owner, application_key)
-        self.restic = ResticUser(cluster.url_of("s3"), self.owner, _create_key(root, "restic", "writer:/vault"), home)
+        self.restic = ResticUser(cluster.url_of("s3"), self.owner, create_key(root, "restic", "writer:/vault"), home)
         self.mount = MountUser(root, cluster.url, home)
         self.lease_holder = LeaseHolder(root)
         self.team = Team(root, cluster.url)
@@ -81,7 +81,7 @@ def raftfs_site(directory: Path, issuer: Issuer) -> Iterator[RaftfsSite]:
         yield RaftfsSite(cluster, root, home)
 
 
-def _create_key(root: Client, name: str, grant: str) -> AccessKey:
+def create_key(root: Client, name: str, grant: str) -> AccessKey:
     return AccessKey(name, root.token_create(name, [grant], s3=True))
 
 

@@ -20,7 +20,9 @@ from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
 from tests.system.recovery.exclusions import AFTER_IMPORT, AFTER_RECOVERY
 from tests.system.recovery.procedures import Command, Operator
 from tests.system.recovery.responses import Responses
-from tests.system.recovery.sites import MinioSite, RaftfsSite, empty_cluster, minio_site, raftfs_site
+from tests.system.recovery.s3_applications import BUCKETS
+from tests.system.recovery.s3_recording import record_buckets
+from tests.system.recovery.sites import MinioSite, RaftfsSite, create_key, empty_cluster, minio_site, raftfs_site
 
 pytestmark = pytest.mark.deep
 
@@ -156,6 +158,26 @@ def test_interrupted_backup_and_restore(source: Source, target: LocalCluster, op
     operator.restore_backup(target).run()
     operator.resume_rules(target).run()
     source.recorded.assert_same(source.site.record(target), AFTER_RECOVERY)
+
+
+@interruptions
+def test_interrupted_restore_of_buckets(source: Source, target: LocalCluster, operator: Operator, interrupt) -> None:
+    site = source.site
+    operator.create_backup(site.cluster).run()
+    with target.client() as root:
+        root.write("/other/file", b"stays", parents=True)
+        owner = create_key(root, "owner", "admin:/")
+
+    restore = operator.restore_buckets(target, BUCKETS)
+    interrupt(restore, target)
+    restore.run()
+    operator.resume_rules(target).run()
+    recorded = record_buckets(site.cluster.url_of("s3"), site.owner, BUCKETS)
+    recorded.assert_same(record_buckets(target.url_of("s3"), owner, BUCKETS), AFTER_RECOVERY)
+    s3 = owner.client(target.url_of("s3"))
+    assert s3.get_object(Bucket="other", Key="file")["Body"].read() == b"stays"
+    for version in site.application.stored.values():
+        assert s3.get_object(**version.address)["Body"].read() == version.data
 
 
 @interruptions

@@ -1,0 +1,291 @@
+"""A bucket that a running cluster lacks comes back complete, and a single version can be read from a backup."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+from blake3 import blake3
+
+from raftfs import AsyncClient, Client, LifecycleRule, LocalCluster, backup, errors
+from raftfs.backup.store import object_path
+from raftfs.models.buckets import HistoryPolicy
+from tests.support.http_requests import send
+from tests.system.recovery import programs
+from tests.system.recovery.exclusions import AFTER_RECOVERY, UNDER_ANOTHER_NAME
+from tests.system.recovery.procedures import Operator
+from tests.system.recovery.s3_applications import BUCKETS, ODD_KEY, StoredVersion, VersionedApplication
+from tests.system.recovery.s3_recording import record_buckets
+from tests.system.recovery.sites import create_key, empty_cluster
+
+LARGE = random.Random(1).randbytes(100_000)
+
+
+class Store:
+    """A cluster with an administrator, who uses both S3 and the Python library."""
+
+    def __init__(self, cluster: LocalCluster, root: Client) -> None:
+        self.cluster = cluster
+        self.root = root
+        self.url = cluster.url_of("s3")
+        self.key = create_key(root, "owner", "admin:/")
+        self.s3 = self.key.client(self.url)
+
+    def put(self, bucket: str, key: str, data: bytes, **options: Any) -> StoredVersion:
+        written = self.s3.put_object(Bucket=bucket, Key=key, Body=data, **options)
+        return StoredVersion(bucket, key, written.get("VersionId", "null"), written["ETag"], data)
+
+    def versioned_bucket(self, bucket: str, *contents: bytes) -> list[StoredVersion]:
+        self.root.create_bucket(bucket, versioning="Enabled")
+        return [self.put(bucket, "key", data) for data in contents]
+
+    def back_up(self, directory: Path) -> str:
+        return self._run(lambda fs: backup.create(fs, directory)).backup.name
+
+    def restore(self, directory: Path, path: str, token: str | None = None, **options: Any) -> backup.Restored:
+        with closing(backup.open_source(directory)) as source:
+            return self._run(lambda fs: backup.restore_paths(fs, source, [path], **options), token)
+
+    def _run(self, work: Any, token: str | None = None) -> Any:
+        async def connected() -> Any:
+            async with AsyncClient(self.cluster.url, token=token or self.cluster.token.read_text().strip()) as fs:
+                return await work(fs)
+
+        return asyncio.run(connected())
+
+    def anonymous_status(self, path: str) -> int:
+        return send(self.url, "GET", path).status
+
+    def assert_reads(self, versions: list[StoredVersion], bucket: str | None = None) -> None:
+        for version in versions:
+            found = self.s3.get_object(**version.address | {"Bucket": bucket or version.bucket})
+            assert (found["ETag"], found["Body"].read()) == (version.etag, version.data)
+
+
+def run_store(directory: Path) -> Iterator[Store]:
+    with empty_cluster(directory) as cluster, cluster.client() as root:
+        yield Store(cluster, root)
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
+    yield from run_store(tmp_path_factory.mktemp("store"))
+
+
+@pytest.fixture(scope="module")
+def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
+    yield from run_store(tmp_path_factory.mktemp("other"))
+
+
+def write_until(done: Event, root: Client) -> int:
+    count = 0
+    while not done.wait(0.1):
+        count += 1
+        root.write("/busy/counter", str(count).encode(), parents=True)
+    return count
+
+
+def test_buckets_come_back_complete(store: Store, other: Store, operator: Operator, subtests: pytest.Subtests) -> None:
+    application = VersionedApplication(store.url, store.key, store.key)
+    application.first_round()
+    erased = application.stored["signed 1"]
+    operator.create_backup(store.cluster).run()
+    application.second_round()
+    store.root.set_quota("/documents", files_max=1)  # already exceeded
+    store.root.set_history_policy("/documents/drafts", HistoryPolicy(versions=7))
+    operator.create_backup(store.cluster).run()
+    recorded = record_buckets(store.url, store.key, BUCKETS)
+    stored = list(application.stored.values())
+
+    with subtests.test("in another cluster that is in use"), ExitStack() as stack:
+        done = Event()
+        writes = stack.enter_context(ThreadPoolExecutor(1)).submit(write_until, done, other.root)
+        stack.callback(done.set)
+        restored = operator.restore_buckets(other.cluster, BUCKETS).attempt()
+        done.set()
+        assert str(writes.result()).encode() == other.root.read("/busy/counter")
+        assert restored.returncode == 0, restored.stderr
+        assert "not restored" not in restored.stderr
+        assert [(one.path, one.paused) for one in other.root.lifecycle_list()] == [("/documents", True)]
+        assert other.root.bucket("documents") == store.root.bucket("documents").model_copy(
+            update={"revision": other.root.bucket("documents").revision}
+        )
+        assert other.root.admin.history_policies.show("/documents/drafts").policy == HistoryPolicy(versions=7)
+        other.root.admin.lifecycle.resume("/documents")
+        recorded.assert_same(record_buckets(other.url, other.key, BUCKETS), AFTER_RECOVERY)
+        other.assert_reads(stored)
+
+    with subtests.test("under other names"):
+        for bucket in BUCKETS:
+            store.restore(operator.backups, f"/{bucket}", to=f"/{bucket}-again", object_lock=True)
+        store.root.admin.lifecycle.resume("/documents-again")
+        recorded.assert_same(record_buckets(store.url, store.key, BUCKETS, "-again"), UNDER_ANOTHER_NAME)
+        store.assert_reads([one for one in stored if one.bucket == "documents"], "documents-again")
+
+    with subtests.test("where they were deleted"):
+        store.root.set_quota("/documents")
+        store.put("documents", "contract-1", b"after the backup")
+        store.put("documents", "new", b"after the backup")
+        store.root.delete_bucket("documents", force=True)
+        store.root.delete_bucket("paused", force=True)
+        store.root.remove("/assets", recursive=True)  # leaves its policy
+        operator.restore_buckets(store.cluster, ["documents", "paused", "assets"]).run()
+        store.root.admin.lifecycle.resume("/documents")
+        recorded.assert_same(record_buckets(store.url, store.key, BUCKETS), AFTER_RECOVERY)
+        store.assert_reads(stored)
+
+    # Only the first backup has this version.
+    first = backup.list_backups(operator.backups)[0].name
+    listed = json.loads(operator.list_versions(f"/documents/{erased.key}", "--backup", first, "--json").run())
+    assert [one["is_marker"] for one in listed["versions"]] == [False, False, True, False, False]
+    assert listed["versions"][1]["version_id"] == erased.version_id
+    odd = application.stored["odd 1"]
+    assert odd.version_id in operator.list_versions(f"/documents/{ODD_KEY}").run()
+    for version in (erased, application.stored["video 1"]):
+        command = operator.read_version(f"/documents/{version.key}", version.version_id)
+        environment = programs.environment(command.home, {})
+        assert subprocess.check_output(["raftfs", *command.arguments], env=environment) == version.data
+    store.restore(operator.backups, "/documents", to="/documents-earlier", name=first)
+    store.assert_reads([erased, odd], "documents-earlier")
+
+
+def test_versions_that_the_name_still_has_stay(store: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("renamed", b"first", LARGE)
+    store.back_up(tmp_path / "b")
+    later = store.put("renamed", "key", b"later")
+    store.root.rename("/renamed", "/renamed-away")
+
+    # The only intact copy of this version is the cluster's.
+    chunk = tmp_path / "b" / object_path(blake3(LARGE).hexdigest())
+    intact = chunk.read_bytes()
+    chunk.write_bytes(intact[::-1])
+    with pytest.raises(errors.CorruptData, match="/renamed/key"):
+        store.restore(tmp_path / "b", "/renamed")
+    store.assert_reads(saved)
+
+    chunk.write_bytes(intact)
+    assert "that the backup lacks" in store.restore(tmp_path / "b", "/renamed").notes[-1]
+    assert store.root.read("/renamed/key") == LARGE
+    assert store.root.read("/renamed-away/key") == b"later"
+    store.assert_reads([*saved, later])
+
+
+def test_versions_of_the_deleted_bucket_do_not_displace_restored_ones(store: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("limited", *(bytes([number]) for number in range(12)))
+    store.root.set_history_policy("/limited", HistoryPolicy(versions=12))
+    store.back_up(tmp_path / "b")
+    store.root.delete_bucket("limited", force=True)
+    assert store.restore(tmp_path / "b", "/limited").versions == 11
+    store.assert_reads([*saved, store.put("limited", "key", b"afterwards")])
+
+
+def test_unfinished_restore_keeps_what_an_application_wrote(store: Store, other: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("resumed", b"first", b"second")
+    data = LARGE[::-1]
+    saved.append(store.put("resumed", "large", data))
+    name = store.back_up(tmp_path / "b")
+    chunk = tmp_path / "b" / object_path(blake3(data).hexdigest())
+    chunk.rename(tmp_path / "lost")
+    with pytest.raises(errors.NotFound, match="/resumed/large"):
+        other.restore(tmp_path / "b", "/resumed")
+    (tmp_path / "lost").rename(chunk)
+    newer = [other.put("resumed", key, b"newer") for key in ("key", "large")]
+
+    store.put("resumed", "key", b"third")
+    store.back_up(tmp_path / "b")
+    with pytest.raises(errors.Conflict, match=f"finish it with --backup {name}"):
+        other.restore(tmp_path / "b", "/resumed")
+    with pytest.raises(errors.Conflict, match=r"/resumed/key; /resumed/large\. .* --skip"):
+        other.restore(tmp_path / "b", "/resumed", name=name)
+    assert other.restore(tmp_path / "b", "/resumed", name=name, existing="skip").skipped == 2
+    assert "unfinished-restore" not in other.root.stat("/resumed").metadata
+    assert other.root.read("/resumed/key") == other.root.read("/resumed/large") == b"newer"
+    other.assert_reads([*saved, *newer])
+
+
+def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Path) -> None:
+    store.versioned_bucket("private")
+    saved = store.put("private", "key", b"secret", ACL="public-read")
+    store.root.cluster_configure({"ignore_public_acls": 1})
+    try:
+        assert store.anonymous_status("/private/key") == 403
+        store.back_up(tmp_path / "b")
+    finally:
+        store.root.cluster_configure({"ignore_public_acls": 0})
+    other.s3.create_bucket(Bucket="private")
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::private/*"}
+    other.s3.put_bucket_policy(Bucket="private", Policy=json.dumps({"Statement": statement}))
+    other.root.remove("/private", recursive=True)
+
+    with pytest.raises(errors.Conflict, match="would publish restored files") as rejected:
+        other.restore(tmp_path / "b", "/private")
+    assert not other.root.exists("/private")
+    other.root.shares.delete(rejected.value.detail.split("`")[1].removeprefix("raftfs share delete "))
+    assert "1 public-read ACL (/private/key)" in other.restore(tmp_path / "b", "/private").notes[0]
+    assert other.anonymous_status("/private/key") == 403
+    other.assert_reads([saved])
+
+
+def test_the_clusters_rules_and_policies_delete_nothing(store: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("expired", b"first", b"second")
+    store.root.set_history_policy("/expired", HistoryPolicy(versions=1))
+    store.back_up(tmp_path / "b")
+    store.root.set_history_policy("/expired", HistoryPolicy())
+    store.root.rename("/expired", "/expired-away")
+    with pytest.raises(errors.Conflict, match="history policy for /expired could delete"):
+        store.restore(tmp_path / "b", "/expired")
+
+    store.root.set_lifecycle("/", [LifecycleRule(id="all", prefix="due/", expire_at_ms=0)])
+    try:
+        with pytest.raises(errors.Conflict, match="lifecycle pause /"):
+            store.restore(tmp_path / "b", "/expired", to="/due")
+        store.root.admin.lifecycle.pause("/")
+        store.restore(tmp_path / "b", "/expired", to="/due")
+    finally:
+        store.root.set_lifecycle("/", [])
+    store.assert_reads(saved, "due")
+
+
+def test_other_restores_say_how_to_get_everything(store: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("present", b"first", b"second")
+    store.back_up(tmp_path / "b")
+    writer = store.root.token_create("writer", ["writer:/"])
+    for reason, options in [("/present exists", {}), ("requires admin:/", {"to": "/written", "token": writer})]:
+        done = store.restore(tmp_path / "b", "/present", **options)
+        assert "1 old version" in "".join(done.notes)
+        assert reason in done.notes[-1]
+        assert "`--path /present --to /NEW-NAME`" in done.notes[-1]
+    assert store.root.read("/written/key") == b"second"
+    assert store.restore(tmp_path / "b", "/present", to="/new-name").notes == ()
+    store.assert_reads(saved, "new-name")
+
+
+def test_single_versions_are_read_without_a_cluster(store: Store, tmp_path: Path) -> None:
+    (deleted,) = store.versioned_bucket("single", b"deleted")
+    marker = store.s3.delete_object(Bucket="single", Key="key")["VersionId"]
+    store.root.create_bucket("unversioned")
+    store.root.set_history_policy("/unversioned", HistoryPolicy(versions=5))
+    for data in (b"old", b"new"):
+        store.put("unversioned", "key", data)
+    store.back_up(tmp_path / "b")
+
+    with closing(backup.open_source(tmp_path / "b")) as source:
+        listed = backup.list_versions(source, "/unversioned")
+        assert [b"".join(backup.read_version(source, one.path, one.version_id)) for one in listed] == [b"new", b"old"]
+        assert b"".join(backup.read_version(source, "/unversioned/key")) == b"new"
+        for version_id, message in [(None, "no current file"), (marker, "delete marker"), ("typo", "no version")]:
+            with pytest.raises(errors.NotFound, match=message):
+                backup.read_version(source, "/single/key", version_id)
+        with pytest.raises(errors.NotFound, match="no files or versions at /singel"):
+            backup.list_versions(source, "/singel")
+        data = b"".join(backup.read_version(source, "/single/key", deleted.version_id))
+    assert data == store.s3.get_object(**deleted.address)["Body"].read()
