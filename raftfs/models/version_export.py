@@ -14,7 +14,7 @@ class ExportedVersion(_Response):
     - ``position``: orders the entries of a path. A newer one has a higher position.
     - ``contents_revision``: the same for all entries of one version, which has one for each change of its metadata.
     - ``version_id``: the ID that S3 shows, if the bucket has versioning.
-    - ``is_hidden``: the deletion predates the bucket's versioning. S3 lists neither it nor an older "null" version.
+    - ``is_hidden``: S3 does not list the entry. Unless it has an ID other than "null", it hides older "null" versions.
       With the parameter ``positions``, it can also stand for an entry that is neither kept nor locked.
     - ``is_kept``: a history policy keeps the entry, or it was imported or tagged. Other noncurrent entries without a
       lock disappear when the history is pruned, which ``ChangedPaths`` does not report.

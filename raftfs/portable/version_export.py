@@ -10,7 +10,7 @@ from urllib.parse import quote
 import msgspec
 
 from raftfs import limits
-from raftfs.buckets import NULL_ID
+from raftfs.bucket_versions import VersionSelector
 from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http.body import SeekableBody
@@ -259,29 +259,33 @@ async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
 
 
 def _to_history(entries: list[_Entry], truncated: set[str]) -> KeyHistory:
-    """Keep the entries that S3 shows: the newest of each version, of each ID, and of those without an ID."""
     versions = list[StoredVersion]()
     hidden = set[int]()
-    seen_data = set[int]()
-    seen_ids = set[str]()
+    selector = VersionSelector()
     for entry in entries:
         origin = entry.revision if entry.is_marker else entry.contents_revision
-        version_id = NULL_ID if entry.is_hidden else entry.version_id
-        if version_id in seen_ids and entry.object_lock is not None:  # nothing may hide a locked version
-            version_id = str(origin)
-        # An incomplete entry was deleted while its chunks were being listed.
-        if entry.is_hidden or entry.more or origin in seen_data or version_id in seen_ids:
+        version_id = _select(selector, entry, origin)
+        if not version_id or entry.more:  # an incomplete entry was deleted while its chunks were being listed
             hidden.add(entry.position)
-        else:
-            record = _to_record(entry, version_id)
-            is_transient = not (record.is_current or entry.is_kept or record.lock)
-            version = StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
-            versions.append(version)
-        if not entry.is_hidden:
-            seen_data.add(origin)
-        if version_id is not None:
-            seen_ids.add(version_id)
+            continue
+        record = _to_record(entry, None if entry.version_id is None else version_id)
+        is_transient = not (record.is_current or entry.is_kept or record.lock)
+        version = StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
+        versions.append(version)
     return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden), entries[0].path in truncated)
+
+
+def _select(selector: VersionSelector, entry: _Entry, origin: int) -> str:
+    """Return the ID of an entry that a copy needs, or "". The origin stands in for the ID of what S3 does not list but
+    is kept or locked."""
+    if entry.is_hidden:
+        return selector.select(entry.version_id or "", origin, is_hidden=True, is_locked=False)
+    is_locked = entry.object_lock is not None
+    has_new_data = not selector.has_seen(origin)
+    version_id = selector.select(entry.version_id or str(origin), origin, is_hidden=False, is_locked=is_locked)
+    if not version_id and is_locked and has_new_data:  # a standby has received a locked version a second time
+        return str(origin)
+    return version_id
 
 
 def _to_record(entry: _Entry, version_id: str | None) -> VersionRecord:

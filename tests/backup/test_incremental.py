@@ -281,11 +281,12 @@ async def test_backup_in_format_1_provides_the_data_for_the_next_one(tmp_path: P
     assert passes_verification(backups.path)
 
 
-async def test_unknown_changes_cause_a_full_comparison(client: AsyncClient, backups: Backups) -> None:
+@pytest.mark.parametrize("cursor", [b"7-7-2", b"0-0"], ids=["pruned", "of release 0.3.0"])
+async def test_unknown_changes_cause_a_full_comparison(client: AsyncClient, backups: Backups, cursor: bytes) -> None:
     name = (await backup.create(client, backups.path)).backup.name
     manifest = backups.path / f"backups/{name}.jsonl"
     *lines, trailer = manifest.read_bytes().splitlines(keepends=True)
-    body = b"".join(lines).replace(b'"cursor":"0-0"', b'"cursor":"7-7"')
+    body = b"".join(lines).replace(b'"cursor":"0-0-2"', b'"cursor":"%s"' % cursor)
     digests = [blake3(one).hexdigest().encode() for one in (b"".join(lines), body)]
     manifest.write_bytes(body + trailer.replace(*digests))
     await client.write("/file", b"")

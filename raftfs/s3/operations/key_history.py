@@ -1,14 +1,11 @@
-"""The history of a key as S3 clients see it.
-
-The store's history also has an entry for each metadata change; S3 clients see only the newest entry of each version.
-Objects written while versioning was not enabled have the ID "null", and only the newest of them is visible.
-"""
+"""The history of a key as S3 clients see it; ``raftfs.bucket_versions`` decides which entries are versions."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import NamedTuple
 
+from raftfs.bucket_versions import VersionSelector
 from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
@@ -61,30 +58,25 @@ def first_visible_revision(item: Version | Removal) -> StoreRevision:
 
 
 def select_visible_entries(
-    settings: BucketSettings, items: Iterable[Version | Removal], seen: set[int | str], *, had_null: bool = False
+    settings: BucketSettings, items: Iterable[Version | Removal], selector: VersionSelector
 ) -> Iterator[KeyHistoryEntry]:
-    """Yield a key's history, newest first, with the IDs of the entries that S3 clients see. ``seen`` holds the data
-    revisions and IDs of newer versions and is updated. ``had_null`` is True if a newer version had the ID "null"."""
+    """Yield a key's history, newest first, with the IDs of the entries that S3 clients see. ``selector`` has taken the
+    key's newer entries."""
     for item in items:
         if isinstance(item, Removal):
             origin: int = item.revision
-            version = settings.versioning.marker_id(item.version_id or "", origin)
+            own_id = settings.versioning.marker_id(item.version_id or "", origin)
         else:
             origin = item.contents_revision
-            version = settings.version_id_of(item)
-        is_null = version in ("", NULL_ID)
-        if item.is_hidden or (is_null and had_null):
-            # If an old file was renamed over a locked version, that must not hide it.
-            is_locked = isinstance(item, Version) and item.object_lock is not None
-            version = str(origin) if is_null and is_locked else ""
-        had_null = had_null or is_null
+            own_id = settings.version_id_of(item)
+        is_locked = isinstance(item, Version) and item.object_lock is not None
+        shown_id = selector.select(own_id, origin, is_hidden=item.is_hidden, is_locked=is_locked)
+        start = first_visible_revision(item)
+        is_null = own_id in ("", NULL_ID)
         if isinstance(item, Removal):
-            start = first_visible_revision(item)
-            yield KeyHistoryEntry(version, item.revision, origin, start, is_null, removed_ms=item.removed_ms)
+            yield KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, removed_ms=item.removed_ms)
         else:
-            is_repeated = origin in seen or (not is_null and version in seen)
-            seen.update((origin, version))
-            yield KeyHistoryEntry("" if is_repeated else version, item.revision, origin, item.since, is_null, item)
+            yield KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, item)
 
 
 async def iter_key_history(
@@ -92,8 +84,7 @@ async def iter_key_history(
 ) -> AsyncIterator[KeyHistoryEntry]:
     """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
     before = None
-    had_null = False
-    seen = set[int | str]()
+    selector = VersionSelector()
     while True:
         try:
             page = await call.store.history.list(path, limit=page_size, before=before)
@@ -102,8 +93,7 @@ async def iter_key_history(
         files = VersionList(
             versions=[one for one in page.versions if one.type == "file"], removals=page.removals, next=None, revision=0
         )
-        for one in select_visible_entries(settings, merge_versions_and_removals(files), seen, had_null=had_null):
-            had_null = had_null or one.is_null
+        for one in select_visible_entries(settings, merge_versions_and_removals(files), selector):
             yield one
         if page.next is None:
             return

@@ -7,6 +7,7 @@ from email.utils import formatdate
 from typing import Final
 
 from raftfs import errors
+from raftfs.bucket_versions import VersionSelector
 from raftfs.buckets import NULL_ID
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.errors import RaftfsError
@@ -47,7 +48,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
         found = await call.store.history.show(path, version)
     except RaftfsError as error:
         raise to_s3_error(error) from None
-    return None if found is None else next(select_visible_entries(settings, [found], set()))
+    return None if found is None else next(select_visible_entries(settings, [found], VersionSelector()))
 
 
 async def stat_version(call: S3Call, path: str | None = None, version: str | None = None) -> Entry:

@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths, permissions
+from raftfs.bucket_versions import VersionSelector
 from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
@@ -51,6 +52,9 @@ class _Cursor(NamedTuple):
     start_revision: StoreRevision | None = None
     had_null: bool = False
     repeated: tuple[int, ...] = ()
+
+    def continued_selector(self) -> VersionSelector:
+        return VersionSelector(had_null=self.had_null, origins=self.repeated)
 
     @property
     def version_id_marker(self) -> str:
@@ -184,16 +188,17 @@ async def _list_version_page(
     after, before = last.key, last.start_revision
     if delimiter and after.startswith(prefix) and delimiter in after[len(prefix) :]:
         after, before = prefix + after[len(prefix) :].partition(delimiter)[0] + delimiter + MAX_CHAR, None
-    seen, seen_key = set[int | str](), ""
+    selector = VersionSelector()
+    selector_key = ""
     while pages < _HISTORY_PAGES_MAX:
         page, pages = await _read_history_page(call, prefix, after, before), pages + 1
         for key, found in groupby(merge_versions_and_removals(page), lambda one: object_key_of(call, one)):
             is_continued = key == last.key and last.start_revision is not None
-            had_null = is_continued and last.had_null
-            if key != seen_key:
-                seen = set(last.repeated if is_continued else ())
-                seen_key = key
-            entries = list(select_visible_entries(settings, found, seen, had_null=had_null))
+            if key != selector_key:
+                selector = last.continued_selector() if is_continued else VersionSelector()
+                selector_key = key
+            had_null = selector.had_null
+            entries = list(select_visible_entries(settings, found, selector))
             head, is_common, _ = key[len(prefix) :].partition(delimiter) if delimiter else (key, "", "")
             if is_common:
                 if not any(one.id for one in entries):
@@ -211,12 +216,14 @@ async def _list_version_page(
                     is_latest = one.is_current if one.entry else not is_continued
                     versions.append(_ListedVersion(key, one.id, one.entry, is_latest, one.removed_ms))
                 had_null = had_null or one.is_null
-                is_continued, last = True, _Cursor(key, one.start_revision, had_null)
+                if one.id or is_continued:  # a marker beneath entries that are no versions is still the latest
+                    is_continued = True
+                    last = _Cursor(key, one.start_revision, had_null)
         else:
             if page.after is None:
                 return _VersionPage(versions, prefixes, None)
             after, before = page.after, page.next
-    return _VersionPage(versions, prefixes, _Cursor(after, before, last.key == after and last.had_null))
+    return _VersionPage(versions, prefixes, _Cursor(after, before, selector_key == after and selector.had_null))
 
 
 def _already_listed(remaining: list[KeyHistoryEntry]) -> tuple[int, ...]:

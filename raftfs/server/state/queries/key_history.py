@@ -83,7 +83,8 @@ class _HistoricalTree:
         return sorted(found)[:limit]
 
     def entries_named(self, parent: int, name: str) -> list[VersionRow]:
-        """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory."""
+        """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory. The
+        stub has an inode only if the path has never had another."""
         found = [
             _InodeRevisionRange(inode, max(since, span.since), min(until, span.until))
             for span in self._directories[parent]
@@ -95,6 +96,8 @@ class _HistoricalTree:
             if inode != PRUNED_INODE and since < span.until and until > span.since
         ]
         directories = [span for span in found if is_directory(self._db, span.inode)]
+        if len(found) == 1 and not directories and found[0].until == INTEGER_MAX:
+            return [_FILE_STUB._replace(inode=found[0].inode)]
         files = [_FILE_STUB] if len(directories) < len(found) else []
         return files + ([self.add_synthetic_directory(directories)] if directories else [])
 
@@ -112,6 +115,11 @@ def walk_historical_keys(
         [span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)]
     )
     return KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)
+
+
+def has_single_entry(db: sqlite3.Connection, stub: VersionRow) -> bool:
+    """Return True if the ordinary history of a walked key has nothing but its current file."""
+    return bool(stub.inode) and not db.execute("SELECT 1 FROM version_past WHERE inode = ?", (stub.inode,)).fetchone()
 
 
 def read_key_history(
@@ -150,15 +158,16 @@ def read_key_history(
 def iter_all_keys(
     history: PathHistory, db: sqlite3.Connection, path: str, prefix: str, after: str
 ) -> Iterator[tuple[str, VersionRow]]:
-    """Like ``walk_historical_keys``, including the keys that only retained versions still have."""
+    """Like ``walk_historical_keys``, including the keys that only retained versions still have. In a bucket with
+    versioning, any of them can have versions, whatever its policy keeps."""
     keys = walk_historical_keys(db, path, prefix, after)
     if not history.has_retained_versions:
         return keys
-    merged = heapq.merge(keys, _iter_retained_keys(db, path, prefix, after), key=itemgetter(0))
+    merged = heapq.merge(keys, iter_retained_keys(db, path, prefix, after), key=itemgetter(0))
     return (next(same) for _, same in groupby(merged, key=itemgetter(0)))
 
 
-def _iter_retained_keys(db: sqlite3.Connection, path: str, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
+def iter_retained_keys(db: sqlite3.Connection, path: str, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
     """Yield the keys after ``after`` that have locked or kept versions."""
     top = path.rstrip("/")
     start = f"{top}/" + max(prefix, f"{after}\0")

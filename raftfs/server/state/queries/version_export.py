@@ -13,10 +13,10 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.buckets import MalformedSetting, Versioning, bucket_of
 from raftfs.errors import InvalidRequest
-from raftfs.server.state.commands import Author, HistoryPolicy
+from raftfs.server.state.commands import Author
 from raftfs.server.state.lock_records import ObjectLock
 from raftfs.server.state.queries.export import ExportedEntry, PageBudget, SubtreeExport
-from raftfs.server.state.queries.key_history import walk_historical_keys
+from raftfs.server.state.queries.key_history import has_single_entry, iter_all_keys, iter_retained_keys
 from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.queries.pending_keeping import PendingEntries, has_jobs_around
@@ -24,10 +24,8 @@ from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import with_marker_id, with_version_id
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import load_authors
-from raftfs.server.state.storage.history_policies import find_history_policy, list_policies_in
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.packs import StateConnection
-from raftfs.server.state.storage.retained_versions import next_retained_path
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.storage.version_ids import UNKNOWN_VERSIONING, load_versioning
 
@@ -45,7 +43,7 @@ _cursor_decoder: Final = msgspec.msgpack.Decoder(_Cursor)
 
 
 class _Placeholder(Removal, frozen=True):
-    """Stands for an entry of which only the position is exported."""
+    """Stands for an entry of which only the position and the ID are exported."""
 
 
 class ExportedVersion(msgspec.Struct, frozen=True):
@@ -146,7 +144,7 @@ class VersionExport:
         return self._request.path
 
     def _iter_paths(self, first: str) -> Iterator[tuple[str, bool]]:
-        """Yield the paths from ``first`` on, each with whether it may have a history. The others bound the work."""
+        """Yield the paths from ``first`` on, each with whether it may be exported. The others bound the work."""
         if self._request.only:
             return ((path, True) for path in sorted({*self._request.only}) if path >= first)
         top = self._top
@@ -157,39 +155,34 @@ class VersionExport:
         return ((path, any(one[1] for one in same)) for path, same in groupby(merged, key=lambda one: one[0]))
 
     def _iter_retained_paths(self, after: str) -> Iterator[tuple[str, bool]]:
-        top = self._top.rstrip("/")
-        after = max(after, f"{top}/")
-        while (found := next_retained_path(self._db, f"{after}\0", f"{top}0")) is not None:
-            yield found, True
-            after = found
+        for key, _ in iter_retained_keys(self._db, self._top, "", _key_in(self._top, after)):
+            yield f"{self._top.rstrip('/')}/{key}", True
 
     def _iter_walked_paths(self, after: str) -> Iterator[tuple[str, bool]]:
-        """Yield the paths that are not necessarily retained. Most directories need no walk."""
-        needs_all = self._request.all_files or has_jobs_around(self._db, self._top)
-        if needs_all or self._top != paths.ROOT:
-            if needs_all or self._has_unkept_versions(self._top):
-                yield from self._walk(self._top, after)
-            return
+        """Yield the paths that are not necessarily retained. Most directories without versioning need no walk."""
+        if self._request.all_files or self._is_versioned(self._top) or has_jobs_around(self._db, self._top):
+            yield from self._walk(self._top, after)
+        elif self._top == paths.ROOT:
+            yield from self._walk_versioned_buckets(after)
+
+    def _walk_versioned_buckets(self, after: str) -> Iterator[tuple[str, bool]]:
         name, slash, _ = after.removeprefix("/").partition("/")
-        if slash and self._has_unkept_versions(f"/{name}"):
+        if slash and self._is_versioned(f"/{name}"):
             yield from self._walk(f"/{name}", after)
         for key, entry in KeyWalk(TreeView(self._db, self._at), recursive=False).entries(ROOT_INODE, "", name + slash):
             yield f"/{key}", False
-            if entry.is_directory and self._has_unkept_versions(bucket := f"/{key}".rstrip("/")):
+            if entry.is_directory and self._is_versioned(bucket := f"/{key}".rstrip("/")):
                 yield from self._walk(bucket, "")
 
     def _walk(self, directory: str, after: str) -> Iterator[tuple[str, bool]]:
+        """Yield the same keys as an S3 listing of versions examines. Most were written once, and are passed over."""
         prefix = directory.rstrip("/") + "/"
-        start = after.removeprefix(prefix) if after.startswith(prefix) else ""
-        for key, stub in walk_historical_keys(self._db, directory, "", start):
-            yield prefix + key, not stub.is_directory
+        for key, stub in iter_all_keys(self._history, self._db, directory, "", _key_in(directory, after)):
+            is_wanted = not stub.is_directory and (self._request.all_files or not has_single_entry(self._db, stub))
+            yield prefix + key, is_wanted
 
-    def _has_unkept_versions(self, directory: str) -> bool:
-        """Return True if S3 may list versions below a directory that only the history has."""
-        if self._versioning_of(f"{directory}/").status is None:
-            return False
-        policies = [find_history_policy(self._db, directory), *list_policies_in(self._db, directory)]
-        return any(one is None or one.policy != HistoryPolicy() for one in policies)
+    def _is_versioned(self, directory: str) -> bool:
+        return directory != paths.ROOT and self._versioning_of(f"{directory}/").status is not None
 
     def _versioning_of(self, path: str) -> Versioning:
         bucket = bucket_of(path)
@@ -257,11 +250,19 @@ class VersionExport:
             if is_shown and not is_replaced:
                 yield self._as_ended(entry)
             elif is_replaced or self._request.positions:
-                yield _Placeholder(path, entry.revision, 0, position=history_position(entry))
+                yield self._placeholder(path, entry)
             else:
                 yield history_position(entry)
         if current is not None and is_current_due:
             yield VersionSpan(current, self._shown + 1, None, None, False, self._shown)
+
+    def _placeholder(self, path: str, entry: VersionSpan | Removal) -> _Placeholder:
+        """It has the entry's ID, because a null entry hides older ones even if it is hidden itself."""
+        if isinstance(entry, Removal):
+            version_id = entry.version_id
+        else:
+            version_id = with_version_id(namespace.to_stat(path, entry.version), self._versioning_of(path)).version_id
+        return _Placeholder(path, entry.revision, 0, version_id, position=history_position(entry))
 
     def _as_ended(self, entry: VersionSpan | Removal) -> VersionSpan | Removal:
         """A version can have become current again after the exported revision."""
@@ -299,3 +300,9 @@ class VersionExport:
             ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock, is_kept=entry.is_kept)
         )
         return offset + sum(chunk.length for chunk in file.chunks) if file.more else None
+
+
+def _key_in(directory: str, path: str) -> str:
+    """Return the key of a path below a directory, or "" if it is elsewhere."""
+    prefix = directory.rstrip("/") + "/"
+    return path.removeprefix(prefix) if path.startswith(prefix) else ""

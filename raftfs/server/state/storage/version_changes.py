@@ -20,7 +20,10 @@ from raftfs.errors import Pruned
 from raftfs.server.state import commands
 from raftfs.server.state.storage.schema import StateMeta
 
-_START: Final = "0-0"
+_EXPORT_EDITION: Final = 2
+"""Part of each cursor. Raise it when the export gains versions that it used to omit: backups and standbys then compare
+everything once. The cursors of release 0.3.0, which omitted some versions of restored buckets, have none."""
+_START: Final = f"0-0-{_EXPORT_EDITION}"
 _BACKGROUND: Final = -1  # in place of the revision, which only replicators need
 
 
@@ -89,7 +92,7 @@ def read_version_changes(
 
 
 def _format_cursor(number: int, time_ms: int) -> str:
-    return f"{number}-{time_ms}"
+    return f"{number}-{time_ms}-{_EXPORT_EDITION}"
 
 
 def _find_cursor(db: sqlite3.Connection, cursor: str) -> int:

@@ -69,3 +69,18 @@ def test_export_that_began_before_the_deletion_has_all_versions(driver):
     old_ids, revision = recreate(driver)
     exported = driver.reader.export_versions(VersionExportRequest("/b"), revision=revision).versions
     assert [one.file.stat.version_id for one in exported] == old_ids
+
+
+@pytest.mark.parametrize("top", ["/", "/b"])
+def test_export_has_the_listed_versions_that_no_policy_keeps(driver, top):
+    versioned_bucket(driver)
+    written = driver.put(KEY, b"1").stat.version_id
+    must(driver, Remove("/b", "directory", recursive=True))
+    versioned_bucket(driver)
+    driver.put("/b/written-once", b"2")
+    must(driver, Remove("/b", "directory", recursive=True))
+    must(driver, Undelete("/b"))
+    assert driver.reader.kept_usage("/b") == (0, 0)
+    assert shown_ids(driver) == [written]
+    exported = driver.reader.export_versions(VersionExportRequest(top, until=KEY)).versions
+    assert [one.file.stat.version_id for one in exported if not one.is_hidden] == [written]
