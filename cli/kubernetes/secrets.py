@@ -17,7 +17,7 @@ from raftfs.net import certificates, tokens
 
 _TOKENS: Final = ("admin", "backup", "csi", "prometheus", "s3", "webdav")
 _GATEWAYS: Final = ("frontend", "s3", "webdav")
-_KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_KEY_ID: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}")  # what also fits into the name of a Secret's entry
 
 
 def build_secrets(
@@ -69,7 +69,10 @@ def _validate(namespace: str, s3_keys: Sequence[str]) -> None:
         raise ConfigError(f"--namespace: {namespace!r} must be at most 63 lowercase letters, digits and hyphens")
     for key in s3_keys:
         if not _KEY_ID.fullmatch(key):
-            raise ConfigError(f"--s3-key: {key!r} must be 1 to 63 letters, digits, '.', '_' or '-'")
+            raise ConfigError(
+                f"--s3-key: {key!r} must be 1 to 63 letters, digits, '.', '_' or '-'. For an ID with other "
+                "punctuation, choose another name here, and refer to its entry with secretKeyRef"
+            )
 
 
 def _certificate_names(name: str, namespace: str, hosts: Sequence[str]) -> dict[str, list[str]]:

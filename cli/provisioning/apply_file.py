@@ -27,13 +27,20 @@ from raftfs.models.iam_policy import policy_grants
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.validation import build_model
-from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, digest_of, read_secret_file
+from raftfs.net.tokens import (
+    CHOSEN_S3_SECRET,
+    CHOSEN_S3_SECRET_RULE,
+    TOKEN_NAME,
+    TOKEN_NAME_RULE,
+    digest_of,
+    read_secret_file,
+)
 from raftfs_cli.arguments.history_limits import HistoryLimits, parse_age_limit, parse_versions_limit
 from raftfs_cli.arguments.history_shortening import guard_for_setting
 from raftfs_cli.terminal.confirmation import Confirmation
 
-KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
-KEY_ID_RULE: Final = "must be 1 to 63 letters, digits, '.', '_', '@' or '-', starting with a letter or digit"
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
+_PLAIN_NAME_RULE: Final = "must be 1 to 63 letters, digits, '.', '_', '@' or '-', starting with a letter or digit"
 
 
 _confirmation: Final = ContextVar[Confirmation]("confirmation")
@@ -91,8 +98,14 @@ def _normalize_grant(text: str) -> str:
 
 
 def _check_name(name: str) -> str:
-    if not KEY_ID.fullmatch(name):
-        raise ValueError(KEY_ID_RULE)
+    if not _PLAIN_NAME.fullmatch(name):
+        raise ValueError(_PLAIN_NAME_RULE)
+    return name
+
+
+def _check_token_name(name: str) -> str:
+    if not TOKEN_NAME.fullmatch(name):
+        raise ValueError(TOKEN_NAME_RULE)
     return name
 
 
@@ -109,6 +122,7 @@ def _require_unique(what: str, names: Iterable[str]) -> None:
 
 
 _Name = Annotated[str, AfterValidator(_check_name)]
+_TokenName = Annotated[str, AfterValidator(_check_token_name)]
 _Grant = Annotated[str, AfterValidator(_normalize_grant)]
 _Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_rule_age)]
 _Bounded = Annotated[int, Field(le=limits.QUOTA_BYTES_MAX)]
@@ -248,8 +262,8 @@ class _S3KeySpec(_CredentialSpec):
         return f"{self.noun} {self.id}"
 
     def _check(self) -> None:
-        if not KEY_ID.fullmatch(self.id):
-            raise ValueError(f"id {KEY_ID_RULE}")
+        if not TOKEN_NAME.fullmatch(self.id):
+            raise ValueError(f"id {TOKEN_NAME_RULE}")
         super()._check()
 
     def load_secret(self, base: Path) -> None:
@@ -266,7 +280,7 @@ class KeySpec(_S3KeySpec):
 
 
 class TokenSpec(_CredentialSpec):
-    name: _Name
+    name: _TokenName
     grants: list[_Grant] = Field(max_length=limits.TOKEN_GRANTS_MAX)
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
 
@@ -312,7 +326,7 @@ class UserSpec(_S3KeySpec):
 
 class ServiceAccountSpec(_S3KeySpec):
     noun = "service account"
-    parent: _Name
+    parent: _TokenName
     policy: Annotated[str, AfterValidator(_check_own_policy)] | None = None
     enabled: bool | None = None
 
@@ -327,10 +341,10 @@ class BindingSpec(ConfigModel):
     grants: list[_Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
 
     def _check(self) -> None:
-        if not KEY_ID.fullmatch(self.name):
-            raise ValueError(f"name {KEY_ID_RULE}")
-        if not KEY_ID.fullmatch(self.provider):
-            raise ValueError(f"provider {KEY_ID_RULE}")
+        if not _PLAIN_NAME.fullmatch(self.name):
+            raise ValueError(f"name {_PLAIN_NAME_RULE}")
+        if not _PLAIN_NAME.fullmatch(self.provider):
+            raise ValueError(f"provider {_PLAIN_NAME_RULE}")
         try:
             conditions = self.all_conditions
             reject_display_claims(conditions)

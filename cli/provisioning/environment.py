@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.errors import ConfigError
-from raftfs.net.tokens import read_secret_file
+from raftfs.net.tokens import TOKEN_NAME, TOKEN_NAME_RULE, read_secret_file
 from raftfs.s3.protocol.request import is_bucket_name
-from raftfs_cli.provisioning.apply_file import KEY_ID, KEY_ID_RULE, ApplyFile, DirectorySpec, KeySpec, load_apply_file
+from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec, load_apply_file
 
 _KEY: Final = "RAFTFS_S3_KEY"
 _SECRET: Final = "RAFTFS_S3_SECRET"
@@ -42,8 +42,8 @@ def _load_key(*, is_required: bool) -> KeySpec | None:
             f"{' and '.join(missing)} must be set, because there is no default key: choose an access key ID and a "
             "secret of at least 8 characters (MinIO's MINIO_ROOT_USER and MINIO_ROOT_PASSWORD), or use --apply FILE"
         )
-    if not KEY_ID.fullmatch(values[_KEY]):
-        raise ConfigError(f"{_KEY} {KEY_ID_RULE}")
+    if not TOKEN_NAME.fullmatch(values[_KEY]):
+        raise ConfigError(f"{_KEY} {TOKEN_NAME_RULE}")
     file = os.environ.get(f"{_SECRET}_FILE") or None
     key = KeySpec(id=values[_KEY], grants=["admin:/"], secret_file=file, secret_env=None if file else _SECRET)
     key.load_secret(Path())

@@ -73,5 +73,6 @@ class Since:
     USERS: Final = 6  # also access policies
     VERSION_IDS: Final = 6
 
+    KEY_ID_PUNCTUATION: Final = 7  # in the names of all tokens
     KEY_ROTATION: Final = 7  # a new secret for an ordinary key, which keeps its service accounts
     POLICY_RULES: Final = 7  # access policies that deny, or that depend on the user's name; grants with a wildcard

@@ -29,6 +29,13 @@ SKIP_USERS: Final = "users"
 _DIFFERS: Final = "it differs in raftfs; --overwrite restores the source's state"
 _UNUSED_BUILT_INS: Final = ("diagnostics",)
 _EXPIRY_TOLERANCE_S: Final = 300  # a lifetime counts from the cluster's clock, and from the end of any retries
+_REJECTIONS: Final = (
+    errors.InvalidRequest,
+    errors.AlreadyExists,
+    errors.Conflict,
+    errors.NotFound,
+    errors.UpgradeUnfinished,
+)
 _Change = Callable[[], Awaitable[object]]
 _SourceKey = SourceUser | SourceAccount
 
@@ -203,7 +210,7 @@ class _UserImport:
         if run.mode == "import":
             try:
                 await change()
-            except (errors.InvalidRequest, errors.AlreadyExists, errors.Conflict, errors.NotFound) as error:
+            except _REJECTIONS as error:
                 self._report(what, name, f"it is left out: {error.detail}")
                 return False
         run.report.identities += 1

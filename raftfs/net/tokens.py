@@ -25,6 +25,9 @@ _S3_SECRET_ALPHABET: Final = string.ascii_letters + string.digits
 CHOSEN_S3_SECRET: Final = re.compile(r"[ -~]{8,128}")
 """The format of an S3 secret key that a user chose."""
 CHOSEN_S3_SECRET_RULE: Final = "the secret of an S3 key must have 8 to 128 printable ASCII characters"
+TOKEN_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@!#$&+^~-]{0,62}")
+"""The name of a token, user or service account, and so an S3 access key ID, in the newest data format."""
+TOKEN_NAME_RULE: Final = "must be 1 to 63 letters, digits and . _ @ - ! # $ & + ^ ~, starting with a letter, digit or _"
 _UPLOAD_NAME_BYTES: Final = 24
 _KEY_RANDOM_BYTES: Final = 10
 _SHARE_NAME_DIGITS: Final = 12

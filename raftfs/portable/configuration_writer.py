@@ -27,6 +27,7 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.api.users import Policies
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
+from raftfs.compatibility.formats import Since
 from raftfs.models.configuration import (
     BucketRecord,
     Configuration,
@@ -271,13 +272,18 @@ class _Writer:
         else:
             try:
                 await _post(self._client, "/v1/configuration", ImportRequest(**{change.section: change.new}))
-            except _NO_IMPORT_ROUTE:
+            except _NO_IMPORT_ROUTE as error:
+                if isinstance(error, errors.UpgradeUnfinished) and await self._has_imports():
+                    raise  # it is the record that needs a newer format
                 await write_legacy_record(self._client, change)
                 if change.section == "rules" and change.new.paused:
                     reason = (
                         "it is disabled, as it cannot be paused here: review it, and run `raftfs lifecycle enable PATH`"
                     )
                     self._omissions.add(NOUNS["rules"], reason, change.label)
+
+    async def _has_imports(self) -> bool:
+        return ((await Cluster(self._client).status()).format or 0) >= Since.IMPORTS
 
     async def _write_bucket(self, change: Change) -> None:
         """Write the settings together or, if one is rejected, separately."""

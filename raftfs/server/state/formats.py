@@ -85,6 +85,7 @@ from raftfs.server.state.commands import (
     UploadCopy,
     WithholdVersions,
 )
+from raftfs.server.state.rules import RULES
 
 COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
     SwitchFormat: UNDECIDED,
@@ -463,11 +464,21 @@ def min_format_to_propose(command: Command) -> int:
     """Like ``min_format_for_command``, but also for values that an older format decodes and then rejects. The state
     machine must not use this: it has to reject those at the same point as an older release, after other checks."""
     needed = min_format_for_command(command)
+    if isinstance(command, (TokenCreate, SetUser, CreateDependentKey, ImportToken)):
+        name = command.token.name if isinstance(command, ImportToken) else command.name
+        if _has_punctuation(name):
+            needed = max(needed, Since.KEY_ID_PUNCTUATION)
     if isinstance(command, (TokenCreate, SetBinding, CreatePersonalKey)) and any(
         map(permissions.is_restricted, command.grants)
     ):
         return max(needed, Since.ACTIONS)
     return needed
+
+
+def _has_punctuation(name: str) -> bool:
+    """Return True for a valid name of a token that older formats reject."""
+    rules = RULES[Since.KEY_ID_PUNCTUATION]
+    return rules.token_name.fullmatch(name) is not None and rules.plain_name.fullmatch(name) is None
 
 
 @cache

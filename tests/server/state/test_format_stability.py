@@ -98,6 +98,7 @@ FORMAT_1 = Rules(
     user_policies_max=0,
     account_text_bytes_max=0,
     tokens_max=10_000,
+    plain_name=re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}"),
     token_name=re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}"),
     token_grants_max=100,
     token_roles=("reader", "writer", "admin"),

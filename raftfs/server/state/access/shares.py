@@ -253,7 +253,7 @@ class ShareCommandHandler:
 
 
 def _validate_share_create(command: ShareCreate, rules: Rules) -> None:
-    if not rules.token_name.fullmatch(command.name):
+    if not rules.plain_name.fullmatch(command.name):
         raise Rejected(Code.INVALID, f"{command.name!r} is not a valid share name")
     check_path(command.path, rules)
     for what, data in (("digest", command.digest), ("password hash", command.password)):

@@ -414,11 +414,20 @@ class Tokens:
 
 
 def check_name(what: str, name: str, rules: Rules) -> None:
-    if not rules.token_name.fullmatch(name):
+    if not rules.plain_name.fullmatch(name):
         raise Rejected(
             Code.INVALID,
             f"invalid {what} name {name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
             "with a letter or a digit",
+        )
+
+
+def check_token_name(name: str, rules: Rules) -> None:
+    if not rules.token_name.fullmatch(name):
+        raise Rejected(
+            Code.INVALID,
+            f"invalid token name {name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ - ! # $ & + ^ ~, "
+            "starting with a letter, a digit or _",
         )
 
 
@@ -449,7 +458,7 @@ def check_person(person: Person, rules: Rules) -> None:
 
 
 def validate_token_create(command: TokenCreate, rules: Rules) -> None:
-    check_name("token", command.name, rules)
+    check_token_name(command.name, rules)
     check_grants("token", command.grants, rules)
     if command.digest is not None and len(command.digest) != rules.digest_bytes:
         raise Rejected(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")

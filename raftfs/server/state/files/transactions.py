@@ -53,7 +53,8 @@ class TransactionCommandHandler:
             raise Rejected(Code.INVALID, "a transaction with authors needs exactly one for each operation")
         for author in {*command.authors}:
             if author is not None and not is_valid_author(author, self._meta.rules):
-                raise Rejected(Code.INVALID, "a transaction has an invalid author")
+                name = author.name[: self._meta.rules.author_characters_max]
+                raise Rejected(Code.INVALID, f"the author {name!r} is invalid in data format {self._meta.format}")
         self._check_version_ids(command)
         check_range("the revision floor", command.revision_floor, 0, self._meta.rules.followed_revision_max)
         for number, condition in enumerate(command.conditions):
