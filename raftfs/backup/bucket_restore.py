@@ -141,6 +141,11 @@ class BucketRestore:
         if present is not None:
             self._require_own_mark(present.metadata[UNFINISHED_KEY])
             self._is_resumed = True
+        if mark := line.metadata.get(UNFINISHED_KEY):
+            self.notes.append(
+                f"{top} may be incomplete in this backup, because it was an unfinished restore: for all of it, restore "
+                f"it with --backup {mark.partition(' ')[0]}"
+            )
         if self._options.object_lock is None and top != target and await tree.entry(top) is not None:
             self._with_locks = False  # a copy next to the original must not become undeletable by default
 
@@ -161,7 +166,7 @@ class BucketRestore:
             name, _, top = mark.partition(" ")
             raise Conflict(
                 f"{self._root.target} is an unfinished restore of {top} from the backup {name}: finish it with "
-                f"--backup {name}, or delete the bucket. Nothing was written",
+                f"--backup {name}, or remove its metadata key {UNFINISHED_KEY} to keep it. Nothing was written",
                 outcome="not_applied",
             )
 

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from blake3 import blake3
 
-from raftfs import AsyncClient, Client, LifecycleRule, LocalCluster, backup, errors
+from raftfs import AsyncClient, Client, LifecycleRule, LocalCluster, Transaction, backup, errors
 from raftfs.backup.store import object_path
 from raftfs.models.buckets import HistoryPolicy
 from tests.support.http_requests import send
@@ -26,6 +26,7 @@ from tests.system.recovery.procedures import Operator
 from tests.system.recovery.s3_applications import BUCKETS, ODD_KEY, StoredVersion, VersionedApplication
 from tests.system.recovery.s3_recording import record_buckets
 from tests.system.recovery.sites import create_key, empty_cluster
+from tests.system.upgrades.recorded_data import CONTENTS, archive_path
 
 LARGE = random.Random(1).randbytes(100_000)
 
@@ -180,6 +181,10 @@ def test_versions_that_the_name_still_has_stay(store: Store, tmp_path: Path) -> 
 
 
 def test_versions_of_the_deleted_bucket_do_not_displace_restored_ones(store: Store, tmp_path: Path) -> None:
+    tx = Transaction()
+    tx.mkdir("/aged")
+    tx.revision_floor = store.root.revision() + 100_000  # in a young cluster, the writer itself leaves enough room
+    store.root.commit(tx)
     saved = store.versioned_bucket("limited", *(bytes([number]) for number in range(12)))
     store.root.set_history_policy("/limited", HistoryPolicy(versions=12))
     store.back_up(tmp_path / "b")
@@ -210,6 +215,32 @@ def test_unfinished_restore_keeps_what_an_application_wrote(store: Store, other:
     assert "unfinished-restore" not in other.root.stat("/resumed").metadata
     assert other.root.read("/resumed/key") == other.root.read("/resumed/large") == b"newer"
     other.assert_reads([*saved, *newer])
+
+
+def test_backup_of_an_unfinished_bucket_names_the_complete_one(store: Store, tmp_path: Path) -> None:
+    saved = store.versioned_bucket("partial", b"first")
+    store.root.set_metadata("/partial", {"unfinished-restore": "20260101T000000Z-r1 /partial"})
+    store.back_up(tmp_path / "b")
+    assert "--backup 20260101T000000Z-r1" in store.restore(tmp_path / "b", "/partial", to="/partial-again").notes[0]
+    store.assert_reads(saved, "partial-again")
+
+
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+def test_buckets_are_restored_from_backups_of_earlier_releases(release: str, other: Store, tmp_path: Path) -> None:
+    subprocess.run(["tar", "-x", "--no-same-owner", "-f", archive_path(release), "-C", tmp_path], check=True)
+    facts = json.loads((tmp_path / "facts.json").read_text())
+    locked = f"locked-{release}"
+    other.restore(tmp_path / "backup", "/locked", to=f"/{locked}")
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        (version,) = backup.list_versions(source, "/locked/compliance")
+    found = other.s3.get_object(Bucket=locked, Key="compliance", VersionId=version.version_id)
+    assert version.version_id != "null"
+    assert (found["ObjectLockMode"], found["Body"].read()) == ("COMPLIANCE", CONTENTS["/locked/compliance"])
+    if "format_6" in facts:
+        other.restore(tmp_path / "backup", "/versioned", to="/recorded")
+        assert "arn:aws:s3:::recorded/inbox/*" in other.s3.get_bucket_policy(Bucket="recorded")["Policy"]
+        oldest = facts["format_6"]["versions"][-1]["version_id"]
+        assert other.s3.get_object(Bucket="recorded", Key="file", VersionId=oldest)["Body"].read() == b"version 0"
 
 
 def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Path) -> None:
