@@ -236,6 +236,19 @@ async def restore(sites: Sites, directory: Path, name: str) -> Site:
     return site
 
 
+async def check_restores_of_bucket(
+    site: Site, directory: Path, bucket: str, listing: list[Listed], reads: Reads
+) -> None:
+    """Delete a bucket, and restore it from a backup: under another name, and over the history of its own."""
+    await site.send("DELETE", f"/{bucket}", headers={"x-minio-force-delete": "true"})
+    for target in (f"copy-of-{bucket}", bucket):
+        with closing(backup.open_source(directory)) as saved:
+            await backup.restore_paths(site.fs, saved, [f"/{bucket}"], to=f"/{target}")
+        moved_listing = [one._replace(name=one.name._replace(bucket=target)) for one in listing]
+        moved_reads = {name._replace(bucket=target): reads[name] for name in reads if name.bucket == bucket}
+        await assert_same(site, {target: moved_listing}, moved_reads)
+
+
 @pytest.mark.parametrize("number", quick_first(2, range(40)))
 async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites, tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{choose_seed()} {number}")
@@ -256,3 +269,6 @@ async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites
     await assert_same(await restore(sites, tmp_path / "nightly", "incremental"), listings, reads)
     await backup.create(source.fs, tmp_path / "single")
     await assert_same(await restore(sites, tmp_path / "single", "full"), listings, reads)
+    for bucket, listing in listings.items():
+        if listing is not None:
+            await check_restores_of_bucket(source, tmp_path / "nightly", bucket, listing, reads)
