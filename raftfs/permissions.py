@@ -58,6 +58,9 @@ ACTIONS: Final = (*READER_ACTIONS, *WRITER_ACTIONS)
 
 BELOW: Final = "below"
 """In a list of actions: the grant does not apply to a file at the prefix itself, like S3's resource ``dir/*``."""
+WILDCARD: Final = "wildcard"
+"""In a list of actions: the grant applies to every path that starts with the text of the prefix, like S3's resource
+``logs-*``. Only access policies and the restrictions of dependent keys have such grants, since data format 7."""
 _FILE_ACTIONS: Final = frozenset(
     {"get", "get-versions", "get-tags", "get-retention", "put", "delete", "delete-versions", "tag", "abort-uploads",
      "set-retention", "set-legal-hold", "publish", "get-attributes", "list-parts", "delete-tags"}
@@ -97,23 +100,26 @@ def actions_of(role: str) -> frozenset[str]:
     if role in _ROLE_ACTIONS:
         return _ROLE_ACTIONS[role]
     actions: set[str] = set()
-    for word in role.split(","):
+    words = role.split(",")
+    if BELOW in words and WILDCARD in words:
+        raise InvalidRequest(f"{BELOW!r} cannot be combined with {WILDCARD!r}")
+    for word in words:
         if word in ("reader", "writer"):
             actions |= _ROLE_ACTIONS[word]
         elif word in ACTIONS:
             actions.add(word)
         elif word == "admin":
             raise InvalidRequest("the role admin cannot be combined with actions")
-        elif word != BELOW:
+        elif word not in (BELOW, WILDCARD):
             raise InvalidRequest(
                 f"{word!r} is neither a role (reader, writer, admin) nor an action ({', '.join(ACTIONS)})"
             )
     if not actions:
-        raise InvalidRequest(f"{BELOW!r} must accompany at least one action")
+        raise InvalidRequest(f"{role!r} must accompany at least one action")
     return frozenset(actions)
 
 
-def format_role(actions: Iterable[str], *, below: bool = False) -> str:
+def format_role(actions: Iterable[str], *, below: bool = False, wildcard: bool = False) -> str:
     """Return the canonical role for a non-empty set of actions."""
     remaining = set(actions)
     words = []
@@ -124,6 +130,8 @@ def format_role(actions: Iterable[str], *, below: bool = False) -> str:
     words += sorted(remaining, key=ACTIONS.index)
     if below:
         words.append(BELOW)
+    if wildcard:
+        words.append(WILDCARD)
     return ",".join(words)
 
 
@@ -134,7 +142,28 @@ def smallest_role(needed: str) -> str:
 
 def normalize_role(role: str) -> str:
     """Return the canonical spelling of a role. Raise InvalidRequest if it is invalid."""
-    return format_role(actions_of(role), below=_is_below(role))
+    return format_role(actions_of(role), below=_is_below(role), wildcard=_is_wildcard(role))
+
+
+def has_wildcard(grant: GrantLike) -> bool:
+    return _is_wildcard(grant.role)
+
+
+def with_actions(grant: GrantLike, actions: Iterable[str]) -> PlainGrant:
+    """Return a grant for the same paths, with another non-empty set of actions."""
+    return PlainGrant(format_role(actions, below=_is_below(grant.role), wildcard=has_wildcard(grant)), grant.prefix)
+
+
+def applies_to(grant: GrantLike, path: str) -> bool:
+    """Return True if the grant applies to everything below a normalized path."""
+    if not path.startswith(grant.prefix):
+        return False
+    return paths.is_inside(path, grant.prefix) or has_wildcard(grant)
+
+
+def reaches(grant: GrantLike, path: str) -> bool:
+    """Return True if the grant applies to anything at or below a normalized path."""
+    return applies_to(grant, path) or paths.is_inside(grant.prefix, path)
 
 
 def actions_at(grants: Iterable[GrantLike], path: str, *, is_directory: bool = False) -> frozenset[str]:
@@ -142,7 +171,7 @@ def actions_at(grants: Iterable[GrantLike], path: str, *, is_directory: bool = F
     operation cannot affect a file at the path itself, so grants with BELOW apply in full."""
     allowed: frozenset[str] = frozenset()
     for grant in grants:
-        if not paths.is_inside(path, grant.prefix):
+        if not applies_to(grant, path):
             continue
         actions = actions_of(grant.role)
         if path == grant.prefix and not is_directory and _is_below(grant.role):
@@ -158,33 +187,64 @@ def allows(grants: Iterable[GrantLike], needed: str, path: str, *, is_directory:
 
 def covers(grants: Sequence[GrantLike], others: Iterable[GrantLike]) -> bool:
     """Return True if ``grants`` allow everything that ``others`` allow."""
-    return all(allows(grants, other.role, other.prefix, is_directory=_is_below(other.role)) for other in others)
+    return all(actions_of(other.role) <= actions_throughout(grants, other) for other in others)
+
+
+def actions_throughout(grants: Sequence[GrantLike], other: GrantLike) -> frozenset[str]:
+    """Return the actions that the grants allow at every path to which ``other`` applies."""
+    if not has_wildcard(other):
+        return actions_at(grants, other.prefix, is_directory=_is_below(other.role))
+    parent, _ = paths.split(other.prefix)
+    wider_wildcards = filter(has_wildcard, grants)
+    return actions_at(grants, parent, is_directory=True) | actions_at(wider_wildcards, other.prefix)
 
 
 def intersect(first: Sequence[GrantLike], second: Sequence[GrantLike]) -> list[PlainGrant]:
     """Return grants that allow exactly what both lists allow, in the form of ``merge``."""
-    first_by_prefix = _index_by_prefix(first)
-    second_by_prefix = _index_by_prefix(second)
+    left_index = _GrantIndex(first)
+    right_index = _GrantIndex(second)
     common = []
-    for prefix in first_by_prefix.keys() | second_by_prefix.keys():
-        lineage = [prefix, *paths.ancestors(prefix)]
-        left = [grant for path in lineage for grant in first_by_prefix.get(path, ())]
-        right = [grant for path in lineage for grant in second_by_prefix.get(path, ())]
+    for prefix in left_index.by_prefix.keys() | right_index.by_prefix.keys():
+        left = left_index.applying_to(prefix)
+        right = right_index.applying_to(prefix)
         at_prefix = actions_at(left, prefix) & actions_at(right, prefix)
         below = actions_at(left, prefix, is_directory=True) & actions_at(right, prefix, is_directory=True)
         common += _grants_for(prefix, at_prefix, below)
+    for wildcard in (*left_index.wildcards, *right_index.wildcards):
+        left = left_index.applying_to(wildcard.prefix)
+        right = right_index.applying_to(wildcard.prefix)
+        if actions := actions_throughout(left, wildcard) & actions_throughout(right, wildcard):
+            common.append(with_actions(wildcard, actions))
     return merge(common)
 
 
 def merge(grants: Iterable[GrantLike]) -> list[PlainGrant]:
-    """Return equivalent grants, sorted by path, without those that the grants of their ancestors include."""
-    by_prefix = _index_by_prefix(grants)
+    """Return equivalent grants, sorted by path, without those that the grants of their ancestors include. Grants with a
+    wildcard come last."""
+    index = _GrantIndex(grants)
     merged = []
-    for prefix, own in sorted(by_prefix.items()):
-        inherited = [grant for above in paths.ancestors(prefix) for grant in by_prefix.get(above, ())]
+    for prefix, own in sorted(index.by_prefix.items()):
+        inherited = [grant for grant in index.applying_to(prefix) if grant.prefix != prefix or has_wildcard(grant)]
         if not covers(inherited, own):
             merged += _grants_for(prefix, actions_at(own, prefix), actions_at(own, prefix, is_directory=True))
+    for prefix, own in sorted(_index_by_prefix(index.wildcards).items()):
+        inherited = [grant for grant in index.applying_to(prefix) if grant.prefix != prefix]
+        if not covers(inherited, own):
+            merged.append(with_actions(own[0], actions_at(own, prefix)))
     return merged
+
+
+class _GrantIndex:
+    """Finds the grants for a path without comparing it with each of them."""
+
+    def __init__(self, grants: Iterable[GrantLike]) -> None:
+        grants = list(grants)
+        self.wildcards = [grant for grant in grants if has_wildcard(grant)]
+        self.by_prefix = _index_by_prefix(grant for grant in grants if not has_wildcard(grant))
+
+    def applying_to(self, path: str) -> list[GrantLike]:
+        found = [grant for above in (path, *paths.ancestors(path)) for grant in self.by_prefix.get(above, ())]
+        return found + [grant for grant in self.wildcards if path.startswith(grant.prefix)]
 
 
 def _index_by_prefix(grants: Iterable[GrantLike]) -> dict[str, list[GrantLike]]:
@@ -208,3 +268,8 @@ def _grants_for(prefix: str, at_prefix: frozenset[str], below: frozenset[str]) -
 
 def _is_below(role: str) -> bool:
     return BELOW in role.split(",")
+
+
+@lru_cache(maxsize=_ROLES_CACHED_MAX)
+def _is_wildcard(role: str) -> bool:
+    return WILDCARD in role.split(",")

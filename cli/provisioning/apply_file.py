@@ -23,7 +23,7 @@ from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
 from raftfs.models.binding_conditions import BindingCondition, all_conditions, reject_display_claims
 from raftfs.models.buckets import BucketSettings, CorsRule, PublicAccessBlock, is_bucket_name
-from raftfs.models.iam_policy import policy_grants
+from raftfs.models.iam_policy import translate_policy
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.validation import build_model
@@ -111,7 +111,7 @@ def _check_token_name(name: str) -> str:
 
 def _check_own_policy(document: str) -> str:
     if document:
-        policy_grants(document)
+        translate_policy(document)
     return document
 
 
@@ -311,7 +311,7 @@ class PolicySpec(ConfigModel):
         """Read and check the document. A relative ``file`` is below ``base``. Raises ConfigError."""
         try:
             self._text = (self.document or "") if self.file is None else text_files.read(base / self.file)
-            policy_grants(self._text)
+            translate_policy(self._text)
         except OSError as error:
             raise ConfigError(f"policy {self.name}: cannot read {self.file}: {error.strerror}") from None
         except ValueError as error:

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
-from raftfs import errors, paths, permissions
+from raftfs import errors, permissions, policy_rules
 from raftfs.migration import target_bucket
 from raftfs.migration.iam_export import IamExport, SourceAccount, SourceUser, read_export
 from raftfs.migration.imported_keys import ImportedKeys
@@ -21,8 +21,8 @@ from raftfs.migration.report import MISSING_IN_TARGET, ImportRun
 from raftfs.migration.source import SourceError
 from raftfs.models import Grant
 from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy
-from raftfs.models.iam_policy import policy_grants
-from raftfs.models.users import ServiceAccount, User
+from raftfs.models.iam_policy import Translation, translate_policy
+from raftfs.models.users import AccessPolicy, ServiceAccount, User
 
 SKIP_USERS: Final = "users"
 """The word with which an import skips all of this."""
@@ -70,7 +70,7 @@ class _UserImport:
         self._client = run.target
         self._export = export
         self._foreign_paths = foreign_paths
-        self._policy_grants: dict[str, list[Grant]] = {}  # of the policies that are the same on both sides
+        self._policies: dict[str, Translation] = {}  # those that are the same on both sides
         self._parents: set[str] = set()  # the users that have at most the source's permissions
         self._keys = ImportedKeys(run)
         self._unfinished: dict[str, str] = {}  # the secrets of the keys that were written, but are not recorded yet
@@ -80,7 +80,7 @@ class _UserImport:
         unexpired = {name for name, account in self._export.accounts.items() if not _has_expired(account)}
         await self._keys.read()
         await self._keys.remove_surplus(self._export.users, unexpired)  # first, as it frees names and limits
-        policies = {policy.name: policy.grants for policy in await self._client.admin.policies.list()}
+        policies = {policy.name: policy for policy in await self._client.admin.policies.list()}
         for name, document in sorted(self._export.policies.items()):
             await self._import_policy(name, json.dumps(document), policies.get(name))
         users = {user.name: user for user in await self._client.admin.users.list()}
@@ -94,17 +94,19 @@ class _UserImport:
         only_in_target = {*users, *accounts} - {*self._export.users, *self._export.accounts}
         self._add_notes(sorted(name for name in only_in_target if not self._keys.is_imported(name)))
 
-    async def _import_policy(self, name: str, document: str, present: list[Grant] | None) -> None:
-        try:
-            grants = policy_grants(document)
-        except (MalformedPolicy, UnsupportedPolicy) as error:
-            if name not in _UNUSED_BUILT_INS:
-                self._report("policy", name, f"it is left out: {error}")
+    async def _import_policy(self, name: str, document: str, present: AccessPolicy | None) -> None:
+        if name in _UNUSED_BUILT_INS and not any(name in self._export.policies_of(user) for user in self._export.users):
             return
-        is_same = present is not None and _are_equivalent(present, grants)
+        try:
+            rules = translate_policy(document)
+        except (MalformedPolicy, UnsupportedPolicy) as error:
+            self._report("policy", name, f"it is left out: {error}")
+            return
+        self._warn(f"policy {name}", rules)
+        is_same = present is not None and _has_rules(present, rules)
         change = partial(self._client.admin.policies.set, name, document)
         if is_same or await self._write("policy", name, change, exists=present is not None):
-            self._policy_grants[name] = grants
+            self._policies[name] = rules
 
     async def _import_user(self, name: str, user: SourceUser, present: User | None) -> None:
         is_enabled = user.status == "enabled"
@@ -125,20 +127,30 @@ class _UserImport:
             if export.groups[group].status != "enabled":  # MinIO then denies all requests of the user
                 self._report("user", user, f"it gets no policies, because its group {group} is disabled")
                 return []
-        names = export.policies_of(user)
-        for name in names:
-            if _may_deny(export.policies.get(name, {})):
-                self._report("user", user, f"it gets no policies, because its policy {name} restricts the others")
-                return []
         selected = []
-        for name in names:
-            if name not in self._policy_grants:
-                self._report("user", user, f"its policy {name} is left out")
-            elif name not in attached and (reason := self._reaches_foreign_path(self._policy_grants[name])):
-                self._report("user", user, f"its policy {name} is left out: {reason}")
-            else:
-                selected.append(name)
+        for name in export.policies_of(user):
+            reason = ""
+            if name in self._policies:
+                grants = policy_rules.user_grants(user, self._policies[name].grants, denials=[])
+                if name in attached or not (foreign := self._reaches_foreign_path(grants)):
+                    selected.append(name)
+                    continue
+                reason = f": {foreign}"
+            if _may_deny(export.policies.get(name, {})):
+                self._report(
+                    "user", user, f"it gets no policies, because its policy {name} restricts the others{reason}"
+                )
+                return []
+            self._report("user", user, f"its policy {name} is left out{reason}")
+        if conflict := self._find_conflict(user, selected):
+            self._report("user", user, f"it gets no policies, because they cannot be combined: {conflict}")
+            return []
         return selected
+
+    def _find_conflict(self, user: str, names: Sequence[str]) -> str | None:
+        grants = [grant for name in names for grant in self._policies[name].grants]
+        denials = [denial for name in names for denial in self._policies[name].denials]
+        return policy_rules.find_conflict(user, grants, denials)
 
     async def _import_account(self, name: str, account: SourceAccount, present: ServiceAccount | None) -> None:
         if _has_expired(account):
@@ -149,7 +161,7 @@ class _UserImport:
         expiry_s = _expiry_s(account)
         policy = None if account.session_policy is None else json.dumps(account.session_policy)
         try:
-            grants = None if policy is None else policy_grants(policy)
+            grants = None if policy is None else self._restriction(name, policy, account.parent)
         except (MalformedPolicy, UnsupportedPolicy) as error:
             self._report("service account", name, f"it is left out: {error}")
             return
@@ -177,6 +189,15 @@ class _UserImport:
 
         await self._write_key("service account", name, account, replace, exists=present is not None)
 
+    def _restriction(self, name: str, document: str, parent: str) -> list[Grant]:
+        rules = translate_policy(document)
+        self._warn(f"service account {name}", rules)
+        return rules.grants_for(parent)
+
+    def _warn(self, subject: str, rules: Translation) -> None:
+        for warning in rules.warnings:
+            self._run.add_note(f"Warning about the {subject}: {warning}.")
+
     def _why_left_out(self, account: SourceAccount, grants: list[Grant] | None) -> str | None:
         parent = account.parent
         if account.status != "on":  # it would be usable between its creation and a second request
@@ -192,9 +213,9 @@ class _UserImport:
             return f"its parent is the root user, and raftfs has no S3 key named {parent}"
         return self._reaches_foreign_path([Grant(role="admin")] if grants is None else grants)
 
-    def _reaches_foreign_path(self, grants: Sequence[Grant]) -> str | None:
+    def _reaches_foreign_path(self, grants: Sequence[permissions.GrantLike]) -> str | None:
         for path in self._foreign_paths:
-            if any(paths.is_inside(path, grant.prefix) or paths.is_inside(grant.prefix, path) for grant in grants):
+            if any(permissions.reaches(grant, path) for grant in grants):
                 return f"it would give access to {path}, which was not imported; --overwrite imports it anyway"
         return None
 
@@ -263,6 +284,10 @@ class _UserImport:
             )
 
 
+def _has_rules(policy: AccessPolicy, rules: Translation) -> bool:
+    return _are_equivalent(policy.grants, rules.grants) and _are_equivalent(policy.denials, rules.denials)
+
+
 def _are_equivalent(first: Sequence[Grant], second: Sequence[Grant]) -> bool:
     return permissions.covers(first, second) and permissions.covers(second, first)
 
@@ -291,4 +316,4 @@ def _is_same_account(present: ServiceAccount, account: SourceAccount, grants: li
         return False
     if present.policy is None or grants is None:
         return present.policy is None and grants is None
-    return _are_equivalent(policy_grants(present.policy), grants)
+    return _are_equivalent(translate_policy(present.policy).grants_for(present.parent), grants)

@@ -161,10 +161,12 @@ class BindingRecord(NamedRecord):
 
 
 class AccessPolicyRecord(NamedRecord):
-    """An access policy. The fields are as in ``AccessPolicy``. A copy keeps the ``grants``, whatever its release."""
+    """An access policy. The fields are as in ``AccessPolicy``. A copy keeps the ``grants`` and ``denials``, whatever
+    its release. A release without denials rejects a record that has any."""
 
     document: str
     grants: list[Grant]
+    denials: list[Grant] | None = None
 
 
 class AccountDetailsRecord(_Record):

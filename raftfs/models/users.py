@@ -18,11 +18,18 @@ class AccessPolicyRequest(_Request):
 
 
 class AccessPolicy(_Response):
-    """A named IAM policy: its ``document`` as it was given, and the ``grants`` to which it translates."""
+    """A named IAM policy: its ``document`` as it was given, and the ``grants`` to which it translates.
+
+    - ``denials``: the actions that its users do not get from any policy. In these and in the ``grants``,
+      ``${aws:username}`` stands for the user's name.
+    - ``warnings``: where it allows less than the document says.
+    """
 
     name: str
     document: str
     grants: list[Grant]
+    denials: list[Grant] = Field(default_factory=list)
+    warnings: list[str] = Field(default_factory=list)
 
 
 class AccessPolicyList(_Response):
@@ -100,7 +107,8 @@ class ServiceAccountPatch(_SecretRequest):
 
 class ServiceAccount(_Response):
     """An S3 key that depends on a ``parent``. Its ``grants`` are what both the parent and its own ``policy``, if it has
-    one, currently allow. It is revoked with its parent."""
+    one, currently allow. It is revoked with its parent. ``warnings`` say where the policy allows less than its text;
+    lists of service accounts omit them."""
 
     name: str
     parent: str
@@ -111,6 +119,7 @@ class ServiceAccount(_Response):
     description: str
     created_ms: int
     expires_ms: int | None
+    warnings: list[str] = Field(default_factory=list)
 
 
 class ServiceAccountList(_Response):

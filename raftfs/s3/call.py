@@ -10,7 +10,7 @@ from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
-from raftfs import errors, limits, paths
+from raftfs import errors, limits, paths, permissions
 from raftfs.client.gateway_client import AnonymousClient, GatewayClient, PublicAccessProbe
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
@@ -205,7 +205,7 @@ class S3Call:
         """Return True if the call uses a restricted key that has no permission at, above or below the path."""
         if self.grants is None or self.store in (self.gateway_store, self.anonymous_store, self.probe):
             return False
-        return not any(paths.is_inside(path, one.prefix) or paths.is_inside(one.prefix, path) for one in self.grants)
+        return not any(permissions.reaches(grant, path) for grant in self.grants)
 
     async def require_bucket(self) -> None:
         """Raise NoSuchBucket if the bucket does not exist."""

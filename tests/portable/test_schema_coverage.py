@@ -128,7 +128,7 @@ async def configure_everything(cluster: InProcessCluster) -> None:
     await apply(c.CreateDependentKey("account", b"d" * 32, "d" * 40, restriction=[c.Grant("reader", "/a")]), app)
     await apply(c.SetBinding("ops", "sso", "groups", "ops", grants), app)
     await apply(c.UpdateServiceAccount("account", is_enabled=False, label="nightly"), app)
-    await apply(c.SetAccessPolicy(c.AccessPolicy("all", "{}", grants)), app)
+    await apply(c.SetAccessPolicy(c.AccessPolicy("all", "{}", grants, [c.Grant("delete", "/")])), app)
     await apply(c.SetUser("user", c.ChosenSecret("u" * 8, b"u" * 32), policies=["all"]), app)
     await apply(c.RecordTokenUse([(app, now_ms)]))
     for command in (

@@ -101,7 +101,7 @@ def test_lifetime(endpoint: Endpoint) -> None:
 
 def test_rejections(endpoint: Endpoint) -> None:
     client = sts(endpoint)
-    code, message = error_of(assume, client, Policy=policy({**allow("GetObject", "a/*"), "Effect": "Deny"}))
+    code, message = error_of(assume, client, Policy=policy({**allow("GetObject", "a/file"), "Effect": "Deny"}))
     assert code == "MalformedPolicyDocument"
     assert message.startswith("statement 1: ")
     assert error_of(assume, client, Policy="{")[0] == "MalformedPolicyDocument"

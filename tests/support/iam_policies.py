@@ -1,4 +1,4 @@
-"""Builds IAM policies, including the session policies of two Iceberg catalogs."""
+"""Builds IAM policies, including the session policies of three Iceberg catalogs."""
 
 from __future__ import annotations
 
@@ -17,6 +17,10 @@ def allow(actions: str, resources: str) -> dict[str, Any]:
         "Action": [f"s3:{name}" for name in actions.split()],
         "Resource": [f"arn:aws:s3:::{name}" for name in resources.split()],
     }
+
+
+def deny(actions: str, resources: str) -> dict[str, Any]:
+    return {**allow(actions, resources), "Effect": "Deny"}
 
 
 def with_prefix(bucket: str, *patterns: str) -> dict[str, Any]:
@@ -38,4 +42,11 @@ def polaris_policy(bucket: str, table: str) -> str:
         with_prefix(bucket, f"{table}/*"),
         allow("GetBucketLocation", bucket),
         allow("GetObject GetObjectVersion", f"{bucket}/{table}/*"),
+    )
+
+
+def unity_policy(bucket: str, table: str) -> str:
+    return policy(
+        allow("GetO* PutO* DeleteO* *Multipart*", f"{bucket}/{table}/* {bucket}/{table}"),
+        with_prefix(bucket, table, f"{table}/", f"{table}/*"),
     )

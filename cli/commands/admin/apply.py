@@ -46,6 +46,7 @@ def apply(
 
     confirmation = Confirmation(yes=yes or dry_run)
     wanted = load_apply_file(file, confirmation)
+    _warn_about_policies(wanted)
     changes: list[Change] = []
     if check:
         _warn_about_bindings(wanted, {})
@@ -69,6 +70,16 @@ def apply(
     output.result(
         {"changed": bool(changes), "dry_run": dry_run, "changes": changes}, summary if changes else "nothing to change"
     )
+
+
+def _warn_about_policies(file: ApplyFile) -> None:
+    from raftfs.models.iam_policy import policy_warnings
+
+    documents = {f"policy {policy.name}": policy.text for policy in file.policies}
+    documents |= {account.target: account.policy for account in file.service_accounts if account.policy}
+    for target, document in documents.items():
+        for warning in policy_warnings(document):
+            output.say(f"raftfs: warning: {target}: {warning}")
 
 
 def _warn_about_bindings(wanted: ApplyFile, issuers: dict[str, str]) -> None:

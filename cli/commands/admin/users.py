@@ -49,7 +49,8 @@ def set_policy(
     """Create or replace a policy. The permissions of its users change immediately."""
     document = _read_document(file)
     policy = connection.run_with_client(lambda client: client.admin.policies.set(name, document))
-    output.result(policy, f"{name}: {_grants_text(policy)}")
+    output.result(policy, f"{name}: {_rules_text(policy)}")
+    _print_warnings(policy)
 
 
 @policy_app.command("show")
@@ -58,6 +59,7 @@ def show_policy(name: _PolicyName) -> None:
     """Print the document of a policy."""
     policy = connection.run_with_client(lambda client: client.admin.policies.show(name))
     output.result(policy, *policy.document.splitlines())
+    _print_warnings(policy)
 
 
 @policy_app.command("list")
@@ -65,8 +67,10 @@ def show_policy(name: _PolicyName) -> None:
 def list_policies() -> None:
     """List the policies, with the permissions to which they translate."""
     policies = connection.run_with_client(lambda client: client.admin.policies.list())
-    rows = [(policy.name, _grants_text(policy)) for policy in policies]
+    rows = [(policy.name, _rules_text(policy)) for policy in policies]
     output.result(policies, *output.align_columns([("NAME", "PERMISSIONS"), *rows]))
+    for policy in policies:
+        _print_warnings(policy)
 
 
 @policy_app.command("delete")
@@ -172,6 +176,7 @@ def create_account(
         )
     )
     _report_creation("service account", account, None if chosen else secret)
+    _print_warnings(account)
 
 
 @account_app.command("set")
@@ -197,6 +202,7 @@ def edit_account(
         lambda client: client.admin.service_accounts.set(name, secret=secret, policy=document, enabled=enabled)
     )
     output.result(account, f"{name}: changed; it is {_status_text(account)}")
+    _print_warnings(account)
 
 
 @account_app.command("list")
@@ -261,3 +267,13 @@ def _status_text(key: User | ServiceAccount) -> str:
 
 def _grants_text(holder: AccessPolicy | ServiceAccount) -> str:
     return " ".join(f"{grant.role}:{grant.prefix}" for grant in holder.grants) or "no permissions"
+
+
+def _rules_text(policy: AccessPolicy) -> str:
+    denials = " ".join(f"{denial.role}:{denial.prefix}" for denial in policy.denials)
+    return f"{_grants_text(policy)}; denies {denials}" if denials else _grants_text(policy)
+
+
+def _print_warnings(holder: AccessPolicy | ServiceAccount) -> None:
+    for warning in holder.warnings:
+        output.say(f"raftfs: warning: {holder.name}: {warning}")

@@ -69,15 +69,21 @@ async def _visible_buckets(call: S3Call) -> list[Entry]:
 async def _top_directories_of(call: S3Call, grants: Sequence[Grant]) -> list[Entry]:
     """Return the top-level entries that a restricted key may see. As on MinIO, one without any is denied."""
     tops = set[str]()
+    wildcards = []
     for grant in grants:
         actions = permissions.actions_of(grant.role)
         top = bucket_of(grant.prefix) or grant.prefix
         if "list-buckets" in actions or (grant.prefix == top and not actions.isdisjoint(("list", "get-location"))):
             tops.add(top)
+            if grant.prefix == top and permissions.has_wildcard(grant):
+                wildcards.append(top)
     if not tops:
         raise S3Error("AccessDenied", "This request requires one of the actions list-buckets, list and get-location")
     if paths.ROOT in tops:
-        return [each async for each in call.gateway_store.list(paths.ROOT)]
+        wildcards = [paths.ROOT]
+    if wildcards:
+        entries = call.gateway_store.list(paths.ROOT)
+        return [each async for each in entries if each.path in tops or each.path.startswith(tuple(wildcards))]
     found = []
     for top in sorted(tops):
         with suppress(errors.NotFound):

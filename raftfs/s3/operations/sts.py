@@ -21,7 +21,7 @@ from raftfs.client import AsyncClient
 from raftfs.http import Response
 from raftfs.models import Grant
 from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy
-from raftfs.models.iam_policy import policy_grants
+from raftfs.models.iam_policy import translate_policy
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.request import SESSION_TOKEN, S3Query, S3Request
@@ -136,14 +136,14 @@ async def _assume_role(parameters: S3Query, store: AsyncClient) -> xml.Value:
     _reject_parameters(parameters, ("policyarns",), "pass the document as Policy")
     _reject_parameters(parameters, ("serialnumber", "tokencode"), "there is no multi-factor authentication")
     duration_s = _parse_duration_s(parameters, limits.TEMPORARY_KEY_S_MAX)
-    key = await store.auth.create_temporary_key(duration_s, await _session_grants(parameters))
+    key = await store.auth.create_temporary_key(duration_s, await _session_grants(parameters, store))
     return {
         "Credentials": _credentials(key.name, key.secret, key.expires_ms),
         "AssumedRoleUser": _assumed_role_user(parameters, key.name, "raftfs"),
     }
 
 
-async def _session_grants(parameters: S3Query) -> list[Grant] | None:
+async def _session_grants(parameters: S3Query, store: AsyncClient) -> list[Grant] | None:
     """Return the grants of the session policy, or None if there is none."""
     names = [name for name, _ in parameters.pairs if name.lower() == "policy"]
     if not names:
@@ -151,7 +151,13 @@ async def _session_grants(parameters: S3Query) -> list[Grant] | None:
     if names != ["Policy"]:  # ignoring one would issue a key with more permissions than were requested
         raise _StsError("ValidationError", "A session policy must be given once, as the parameter Policy")
     try:
-        return await asyncio.to_thread(policy_grants, parameters.get_text("Policy"))
+        translation = await asyncio.to_thread(translate_policy, parameters.get_text("Policy"))
+        if not translation.names_user:
+            return translation.grants
+        parent = await store.auth.whoami()
+        if parent.name is None:
+            raise UnsupportedPolicy("the policy names the user, but this key has no name")
+        return translation.grants_for(parent.name)
     except (MalformedPolicy, UnsupportedPolicy) as error:
         raise _StsError("MalformedPolicyDocument", str(error)) from None
 

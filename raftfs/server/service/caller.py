@@ -56,8 +56,8 @@ class Caller(msgspec.Struct):
         return any(permissions.actions_of(option) <= allowed for option in role)
 
     def has_access_below(self, path: str) -> bool:
-        """Return True if the caller has any grant at or below the path."""
-        return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
+        """Return True if the caller has any grant at or below the path, or one whose wildcard stands for it."""
+        return any(paths.is_inside(grant.prefix, path) or _expands_to(grant, path) for grant in self.grants)
 
     def require_role(self, role: Need, path: str, path_label: str = "") -> None:
         """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
@@ -84,3 +84,8 @@ class Caller(msgspec.Struct):
             self.require_role(role, path, path_label)
         except Forbidden as error:
             raise Forbidden(f"{error.detail}. The reason is that {reason}. {advice}", outcome="not_applied") from None
+
+
+def _expands_to(grant: Grant, path: str) -> bool:
+    is_sibling = paths.split(path)[0] == paths.split(grant.prefix)[0]
+    return is_sibling and permissions.applies_to(grant, path)

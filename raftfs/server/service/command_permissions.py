@@ -287,8 +287,8 @@ class CommandAuthorizer:
 
     def _may_delete_versions_in(self, path: str) -> bool:
         """Return True if the caller can permanently delete versions anywhere at or below the path."""
-        prefixes = [one.prefix for one in self._caller.grants if "delete-versions" in permissions.actions_of(one.role)]
-        return any(paths.is_inside(path, prefix) or paths.is_inside(prefix, path) for prefix in prefixes)
+        grants = [one for one in self._caller.grants if "delete-versions" in permissions.actions_of(one.role)]
+        return any(permissions.reaches(grant, path) for grant in grants)
 
     def _any_permission(self) -> Iterator[_Permission]:
         """Yield a permission that the caller has if it has any grant."""

@@ -12,10 +12,11 @@ from typing import Any, Final
 
 import msgspec
 
-from raftfs import permissions
+from raftfs import permissions, policy_rules
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state.commands import (
+    AccessPolicy,
     AmendVersion,
     Append,
     Command,
@@ -430,8 +431,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         # See ``storage.copied_rows``.
         "CREATE TABLE copied_without_ids (path TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID",
     ),
-    # See ``access.policies``. It is MessagePack, and NULL for a policy that has only plain grants.
-    7: ("ALTER TABLE access_policy ADD COLUMN rules BLOB",),
+    # See ``access.policies``. It is MessagePack, or NULL if there are none.
+    7: ("ALTER TABLE access_policy ADD COLUMN denials BLOB",),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
@@ -449,6 +450,9 @@ def min_format_for_command(command: Command) -> int:
         needed = max(needed, Since.OBJECT_LOCK)
     elif isinstance(command, SetPolicy) and command.policy is not None and command.policy.writable:
         needed = max(needed, Since.ANONYMOUS_WRITES)
+    elif isinstance(command, (SetAccessPolicy, SetUser)):
+        if any(policy.denials for policy in _policies_in(command)):
+            needed = max(needed, Since.POLICY_RULES)
     elif isinstance(command, Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
@@ -472,6 +476,15 @@ def min_format_to_propose(command: Command) -> int:
         map(permissions.is_restricted, command.grants)
     ):
         return max(needed, Since.ACTIONS)
+    grants = []
+    if isinstance(command, (SetAccessPolicy, SetUser)):
+        grants = [grant for policy in _policies_in(command) for grant in policy.grants]
+        if policy_rules.names_user(grants):  # format 6 would take the variable for a directory's name
+            return max(needed, Since.POLICY_RULES)
+    elif isinstance(command, (CreateDependentKey, UpdateServiceAccount, ImportToken)):
+        grants = command.restriction or []
+    if any(map(permissions.has_wildcard, grants)):
+        return max(needed, Since.POLICY_RULES)
     return needed
 
 
@@ -479,6 +492,10 @@ def _has_punctuation(name: str) -> bool:
     """Return True for a valid name of a token that older formats reject."""
     rules = RULES[Since.KEY_ID_PUNCTUATION]
     return rules.token_name.fullmatch(name) is not None and rules.plain_name.fullmatch(name) is None
+
+
+def _policies_in(command: SetAccessPolicy | SetUser) -> list[AccessPolicy]:
+    return command.built_in if isinstance(command, SetUser) else [command.policy]
 
 
 @cache

@@ -103,6 +103,7 @@ FORMAT_1 = Rules(
     token_grants_max=100,
     token_roles=("reader", "writer", "admin"),
     grants_have_actions=False,
+    policies_have_wildcards=False,
     requests_per_s_max=1_000_000,
     s3_secret=re.compile(r"[A-Za-z0-9]{40}"),
     chosen_s3_secret=re.compile(r"[ -~]{8,128}"),

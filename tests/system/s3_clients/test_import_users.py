@@ -33,10 +33,16 @@ POLICIES = {
     "app": document(statement("Allow", ["s3:GetObject", "s3:PutObject"], "data/*")),
     "no-secrets": document(statement("Deny", ["s3:GetObject"], "data/secret")),
     "images": document(statement("Allow", ["s3:DeleteObject"], "data/*.png")),
+    "no-writes": document(statement("Deny", ["s3:PutObject"], "*")),
+    "no-private": document(statement("Deny", ["s3:GetObject"], "data/private/*")),
+    "by-name": document(statement("Allow", ["s3:GetObject", "s3:DeleteObject"], "${aws:username}*")),
 }
 USERS = {
     "plain": "app,images",
     "denied": "app,no-secrets",
+    "reading": "app,no-writes",
+    "conflicting": "app,no-private",
+    "dat": "by-name",
     "everywhere": "readwrite",
     "member": "",
     "suspended": "app",
@@ -120,9 +126,8 @@ def test_users_get_at_most_what_they_had(source: tuple[str, MinioAdmin], target:
     report, differences = run_import(url, target)
     assert (report.identities, differences) == (planned.identities, planned_differences)
     reasons = {
-        "policy images": "statement 1",
         "policy no-secrets": "Deny",
-        "user plain": "its policy images is left out",
+        "user conflicting": "except in /data/private",
         "user denied": "no-secrets restricts the others",
         "user everywhere": "access to /team",
         "user suspended": "its group former is disabled",
@@ -132,6 +137,8 @@ def test_users_get_at_most_what_they_had(source: tuple[str, MinioAdmin], target:
     assert differences.keys() == reasons.keys()
     assert all(reason in differences[name] for name, reason in reasons.items()), differences
     expected = {key: {"head", "put"} for key in ("plain", "member", "inheriting")} | {"narrowed": {"head"}}
+    expected |= {"reading": {"head"}, "dat": {"head", "delete"}}
+    assert any("policy images: statement 1 allows nothing" in note for note in report.notes), report.notes
     for key in (*USERS, *ACCOUNTS, "of-root"):
         allowed = allowed_operations(target.url, key)
         assert allowed == expected.get(key, set()), key

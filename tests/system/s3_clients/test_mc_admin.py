@@ -36,7 +36,7 @@ def test_set_up_script(run: Shell, fs: Client) -> None:
     assert "admin:/" in failure(run, "admin user list worker")
     assert "raftfs has no groups" in failure(run, "admin group add r team mc-alice")
 
-    denial = {"Sid": "NoSecrets", "Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::secrets/*"}
+    denial = {"Sid": "NoSecrets", "Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*/secret"}
     (run.directory / "deny.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
     assert "statement 1 ('NoSecrets')" in failure(run, "admin policy create r mc-app deny.json")
     assert (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -11,8 +12,11 @@ import pytest
 from raftfs import AsyncClient, errors, limits
 from raftfs.models.iam_policy import CANNED_POLICIES
 from raftfs.net.tokens import s3_token
+from raftfs.portable.configuration_reader import read_configuration
+from raftfs.portable.configuration_writer import write_configuration
+from raftfs.portable.omissions import Omissions
 from tests.portable.conftest import Clusters
-from tests.support.iam_policies import allow, policy
+from tests.support.iam_policies import allow, deny, policy
 
 SECRET = "correct horse"
 READ_A = policy(allow("GetObject", "a/*"))
@@ -163,7 +167,7 @@ async def test_mistakes_are_rejected_and_change_nothing(site: Site) -> None:
     for attempt, error, text in (
         (root.policy_delete("p"), errors.Conflict, "attached to the user ann"),
         (root.policy_delete("readonly"), errors.InvalidRequest, "built in"),
-        (root.policy_set("p", READ_A.replace("Allow", "Deny")), errors.InvalidRequest, "(?i)statement 1"),
+        (root.policy_set("p", policy(deny("GetObject", "a/f"))), errors.InvalidRequest, "(?i)statement 1"),
         (root.policy_set("two words", READ_A), errors.InvalidRequest, "invalid policy name"),
         (root.policy_attach("ann", ["readonly", "typo"]), errors.NotFound, "no policy 'typo'"),
         (root.policy_attach("ann", too_many), errors.InvalidRequest, "number of policies"),
@@ -178,3 +182,84 @@ async def test_mistakes_are_rejected_and_change_nothing(site: Site) -> None:
         with pytest.raises(error, match=text):
             await attempt
     assert ([one.name for one in await root.token_list()], await root.user_list(), await root.policy_list()) == before
+
+
+async def test_deny_overrides_other_policies_until_it_is_detached(site: Site) -> None:
+    admin = site.root.admin
+    await admin.policies.set("b", READ_B)
+    await admin.policies.set("not-a", policy(deny("GetObject", "a/*")))
+    await admin.service_accounts.create("job", SECRET, parent="ann")
+    keys = [await site.key("ann"), await site.key("job")]
+    await admin.users.attach("ann", ["b", "not-a"])
+    assert [await readable(key) for key in keys] == ["b", "b"]
+    await admin.policies.set("not-a", policy(deny("GetObject", "b*")))
+    assert [await readable(key) for key in keys] == ["a", "a"]
+    await admin.users.detach("ann", ["not-a"])
+    assert [await readable(key) for key in keys] == ["ab", "ab"]
+
+
+async def test_deny_that_leaves_a_hole_is_rejected_in_any_order(site: Site) -> None:
+    admin = site.root.admin
+    await admin.policies.set("hole", policy(deny("GetObject", "a/private/*")))
+    await admin.policies.set("not-b", policy(deny("GetObject", "b/*")))
+    await admin.users.attach("ann", ["not-b"])
+    for attempt, text in (
+        (admin.users.attach("ann", ["hole"]), "in /a except in /a/private"),
+        (admin.users.attach("ann", ["readwrite"]), "in / except in /b"),
+        (admin.users.set("bob", secret=SECRET, policies=["hole", "p"]), "user bob cannot have the policies hole, p"),
+        (admin.users.set("ann", policies=["consoleAdmin", "not-b"]), "administrator"),
+        (admin.policies.set("p", policy(allow("GetObject", "*"))), "user ann cannot have"),
+        (admin.policies.set("not-b", policy(deny("GetObject", "a/x*"))), "user ann cannot have"),
+    ):
+        with pytest.raises(errors.InvalidRequest, match=text):
+            await attempt
+    assert [(user.name, user.policies) for user in await admin.users.list()] == [("ann", ["not-b", "p"])]
+    assert await readable(await site.key("ann")) == "a"
+
+
+async def test_concurrent_attachments_never_allow_what_is_denied(site: Site) -> None:
+    admin = site.root.admin
+    await admin.policies.set("not-b", policy(deny("GetObject", "b/*")))
+    attachments = [admin.users.attach("ann", [name]) for name in ("not-b", "readwrite")]
+    await asyncio.gather(*attachments, return_exceptions=True)
+    has_denial = "not-b" in (await admin.users.show("ann")).policies
+    assert ("b" in await readable(await site.key("ann"))) != has_denial
+
+
+async def test_user_name_and_wildcards_also_in_a_copy(site: Site) -> None:
+    admin = site.root.admin
+    own = policy(allow("GetObject", "${aws:username}/*"))
+    await admin.policies.set("own", own)
+    await admin.policies.set("all-but-b", policy(allow("GetObject", "a* b/*"), deny("GetObject", "b/*")))
+    await admin.users.set("a", secret=SECRET, policies=["readonly"])
+    await admin.users.set("b", secret=SECRET, policies=["own"])
+    await admin.users.set("ann", policies=["all-but-b"])
+    await admin.service_accounts.create("job", SECRET, parent="a", policy=READ_B)
+    await admin.service_accounts.set("job", policy=own)  # the name is the parent's
+
+    target = await site.clusters.start("copy")
+    for path in ("/a/f", "/b/f"):
+        await target.write(path, b"data", parents=True)
+    omissions = Omissions()
+    await write_configuration(
+        target, await read_configuration(site.root, omissions), omissions, replace=True, pause_rules=False
+    )
+    assert omissions.lines() == []
+    for copy in (site, Site(site.clusters, target)):
+        assert [await readable(await copy.key(name)) for name in ("b", "ann", "job")] == ["b", "a", "a"]
+        assert (await copy.root.admin.policies.show("all-but-b")).denials
+
+
+async def test_only_policies_have_wildcards(site: Site) -> None:
+    team = await site.token("team", "admin:/a")
+    with pytest.raises(errors.InvalidRequest, match="cannot have a wildcard"):
+        await team.admin.tokens.create("wider", ["get,wildcard:/a"])
+
+
+async def test_format_6_rejects_the_rules_that_it_would_drop(site: Site) -> None:
+    older = (await site.clusters.start("older", version=6)).admin
+    for statement in (deny("GetObject", "*"), allow("GetObject", "a*"), allow("GetObject", "${aws:username}/*")):
+        with pytest.raises(errors.UpgradeUnfinished):
+            await older.policies.set("p", policy(statement))
+    stored = await older.policies.set("p", policy(allow("GetObject", "a/* b/file")))
+    assert "b/file" in stored.warnings[0]

@@ -46,6 +46,7 @@ _DIRECTORIES: Final = (*_LOCKED, "/p", "/b/d", "/b/e", "/p/q/d", "/out", "/out/d
 _FILES: Final = ("/b/f", "/b/f", "/b/g", "/b/d/f", "/b/e/f", "/b/d", "/p/q/f", "/p/q/d/f", "/out/f", "/out/d/f")
 _MODES: Final[tuple[RetentionMode, ...]] = ("governance", "compliance")
 _GRANTS: Final = (("admin", "/"), ("admin", "/b"), ("admin", "/b/d"), ("writer", "/"), ("reader", "/"))
+_POLICY_RULES: Final = (("delete", "/"), ("get,put,wildcard", "/a"), ("writer", "/${aws:username}"))
 _MEMBERS: Final = ["n1", "n2", "n3"]
 
 
@@ -551,7 +552,9 @@ def _create_dependent_key(s: CommandSource) -> Script:
 
 
 def _access_policy(s: CommandSource) -> c.AccessPolicy:
-    return c.AccessPolicy(s.name(), "{}", [c.Grant(*s.pick(*_GRANTS))])
+    grants = [c.Grant(*s.pick(*_GRANTS, *_POLICY_RULES))]
+    denials = s.pick([], [], [c.Grant(*s.pick(*_POLICY_RULES))])
+    return c.AccessPolicy(s.name(), "{}", grants, denials)
 
 
 def _chosen_secret(s: CommandSource) -> c.ChosenSecret | None:

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+import logging
+from functools import partial
 from typing import Any, Final
 
-from raftfs.compatibility.formats import Since
 from raftfs.errors import Conflict, InvalidRequest, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models import users as models
-from raftfs.models.iam_policy import CANNED_POLICIES, policy_grants
-from raftfs.paths import ROOT, normalize
+from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
+from raftfs.paths import ROOT
+from raftfs.server.api.access.policy_translation import (
+    access_policy,
+    built_in_policy,
+    check_users_of,
+    find_policy,
+    has_policies,
+)
 from raftfs.server.api.access.tokens import grants_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import require_role
-from raftfs.server.state import Code, Grant, Reader
-from raftfs.server.state.access.policies import find_access_policy, iter_access_policies
+from raftfs.server.state import Code, Reader
+from raftfs.server.state.access.policies import iter_access_policies
 from raftfs.server.state.commands import AccessPolicy, DeleteAccessPolicy, SetAccessPolicy
 
+log = logging.getLogger(__name__)
 UNRESTRICTED_ONLY: Final = "Requires `admin:/` without an expiry or a rate limit, or an issuer."
 
 
@@ -34,7 +43,7 @@ class AccessPolicyRoutes(RouteGroup):
         def respond(reader: Reader) -> Response:
             policies = {name: built_in_policy(name) for name in CANNED_POLICIES}
             with reader.transaction():
-                if _has_policies(reader):
+                if has_policies(reader):
                     policies |= {policy.name: policy for policy in reader.run_query(iter_access_policies)}
             return json_response({"policies": [_policy_json(policies[name]) for name in sorted(policies)]})
 
@@ -48,17 +57,16 @@ class AccessPolicyRoutes(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        policy = self._find_stored(request.path)
+        policy = find_policy(self.service.reader, request.path)
         if policy is None:
-            if request.path not in CANNED_POLICIES:
-                raise NotFound(f"there is no policy {request.path!r}")
-            policy = built_in_policy(request.path)
+            raise NotFound(f"there is no policy {request.path!r}")
         return json_response(_policy_json(policy))
 
     @json_write_endpoint(
         "PUT /v1/access-policies/{name}",
         "Create or replace an access policy.",
-        text=f"{UNRESTRICTED_ONLY} A policy that grants cannot represent exactly is rejected.",
+        text=f"{UNRESTRICTED_ONLY} An `Allow` that grants cannot represent allows less, with a warning. A `Deny` that "
+        "they cannot represent, also together with the other policies of a user, is rejected.",
         body=models.AccessPolicyRequest,
         responses={
             201: ResponseSpec("The policy was created.", models.AccessPolicy),
@@ -68,9 +76,14 @@ class AccessPolicyRoutes(RouteGroup):
     )
     async def set(self, request: Request, write: WriteOptions, body: models.AccessPolicyRequest) -> Response:
         require_role("admin", ROOT)
-        policy = AccessPolicy(request.path, body.document, translate_policy(body.document))
+        policy = access_policy(request.path, body.document)
+        await self.service.access.require_valid_caller(request.remaining_s())
+        await self.service.list_thread.call(partial(check_users_of, policy))
         result = await self.service.proposer.write(SetAccessPolicy(policy), write)
-        return json_response(_policy_json(policy), status=201 if result.code is Code.CREATED else 200)
+        stored = _policy_json(policy)
+        for warning in stored["warnings"]:  # MinIO's clients cannot show them
+            log.warning("access policy %s: %s", policy.name, warning)
+        return json_response(stored, status=201 if result.code is Code.CREATED else 200)
 
     @json_write_endpoint(
         "DELETE /v1/access-policies/{name}",
@@ -88,26 +101,12 @@ class AccessPolicyRoutes(RouteGroup):
             raise InvalidRequest(f"the policy {request.path} is built in", outcome="not_applied") from None
         return Response(status=204)
 
-    def _find_stored(self, name: str) -> AccessPolicy | None:
-        return self.service.reader.run_query(find_access_policy, name) if _has_policies(self.service.reader) else None
-
-
-def translate_policy(document: str) -> list[Grant]:
-    """Raises InvalidRequest, which names the statement that cannot be represented."""
-    try:
-        grants = policy_grants(document)
-    except ValueError as error:
-        raise InvalidRequest(str(error), outcome="not_applied") from None
-    return [Grant(grant.role, normalize(grant.prefix)) for grant in grants]
-
-
-def built_in_policy(name: str) -> AccessPolicy:
-    return AccessPolicy(name, CANNED_POLICIES[name], translate_policy(CANNED_POLICIES[name]))
-
-
-def _has_policies(reader: Reader) -> bool:
-    return reader.applied_position().format >= Since.USERS
-
 
 def _policy_json(policy: AccessPolicy) -> dict[str, Any]:
-    return {"name": policy.name, "document": policy.document, "grants": grants_json(policy.grants)}
+    return {
+        "name": policy.name,
+        "document": policy.document,
+        "grants": grants_json(policy.grants),
+        "denials": grants_json(policy.denials),
+        "warnings": policy_warnings(policy.document),
+    }

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from functools import partial
 from typing import Any, Final
 
+from raftfs import limits
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models import users as models
-from raftfs.models.iam_policy import CANNED_POLICIES
+from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
 from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT
-from raftfs.server.api.access.access_policies import UNRESTRICTED_ONLY, built_in_policy, translate_policy
+from raftfs.server.api.access.access_policies import UNRESTRICTED_ONLY
+from raftfs.server.api.access.policy_translation import built_in_policy, check_attachments, restriction
 from raftfs.server.api.access.tokens import grants_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -71,6 +74,8 @@ class UserRoutes(RouteGroup):
         name = request.path
         if body.policies is not None:
             request.permission_changes = {"policies": body.policies}
+            await self._require_current_state(request)
+            await self._check_attachments(name, body.policies)
         command = SetUser(
             name,
             secret=None if body.secret is None else _chosen_secret(name, body.secret),
@@ -95,11 +100,13 @@ class UserRoutes(RouteGroup):
     async def change_policies(self, request: Request, write: WriteOptions, body: models.AttachmentRequest) -> Response:
         changes = {"attach": body.attach, "detach": body.detach}
         request.permission_changes = {field: names for field, names in changes.items() if names}
+        await self._require_current_state(request)
         user = self._find(request.path)
         before = frozenset(() if user is None else user.policies or ())
+        after = (before | {*body.attach}) - {*body.detach}
+        await self._check_attachments(request.path, after)
         command = SetUser(request.path, attach=body.attach, detach=body.detach, built_in=_built_in_among(body.attach))
         await self.service.proposer.write(command, write)
-        after = (before | {*body.attach}) - {*body.detach}
         return json_response({"changed": sorted(before ^ after)})
 
     @json_write_endpoint(
@@ -110,13 +117,20 @@ class UserRoutes(RouteGroup):
         raises=(NotFound,),
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        require_role("admin", ROOT)
-        await self.service.access.require_valid_caller(request.remaining_s())
+        await self._require_current_state(request)
         found = self.service.reader.token(name=request.path)
         if found is not None and found.policies is None:  # a missing one may be a retry, whose result is stored
             raise NotFound(f"there is no user {request.path!r}", outcome="not_applied")
         await self.service.proposer.write(TokenRevoke(request.path), write)
         return Response(status=204)
+
+    async def _require_current_state(self, request: Request) -> None:
+        require_role("admin", ROOT)
+        await self.service.access.require_valid_caller(request.remaining_s())
+
+    async def _check_attachments(self, user: str, names: Collection[str]) -> None:
+        if len(names) <= limits.USER_POLICIES_MAX:  # the state machine rejects more
+            await self.service.list_thread.call(partial(check_attachments, user, names))
 
     def _find(self, name: str) -> Token | None:
         found = self.service.reader.token(name=name)
@@ -157,12 +171,14 @@ class ServiceAccountRoutes(RouteGroup):
     )
     async def create(self, request: Request, write: WriteOptions, body: models.ServiceAccountRequest) -> Response:
         request.subject = body.name
+        caller = current_caller()
+        parent = body.parent or ("" if caller is None else caller.name)
         command = CreateDependentKey(
             body.name,
             _chosen_secret(body.name, body.secret).digest,
             body.secret,
             parent=body.parent or "",
-            restriction=None if body.policy is None else translate_policy(body.policy),
+            restriction=None if body.policy is None else restriction(body.policy, parent),
             expires_ms=None if body.expires_s is None else round(body.expires_s * 1000),
             details=AccountDetails(body.policy or "", body.label, body.description),
         )
@@ -178,7 +194,7 @@ class ServiceAccountRoutes(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response(_account_json(self._load_visible(request.path)))
+        return json_response(_account_json_with_warnings(self._load_visible(request.path)))
 
     @json_write_endpoint(
         "PATCH /v1/service-accounts/{name}",
@@ -190,12 +206,16 @@ class ServiceAccountRoutes(RouteGroup):
     )
     async def update(self, request: Request, write: WriteOptions, body: models.ServiceAccountPatch) -> Response:
         name = request.path
+        grants = None
+        if body.policy:
+            await self.service.access.require_valid_caller(request.remaining_s())
+            grants = restriction(body.policy, self._load_visible(name).parent_name)
         command = UpdateServiceAccount(
             name,
             secret=None if body.secret is None else _chosen_secret(name, body.secret),
             is_enabled=body.enabled,
             policy=body.policy,
-            restriction=translate_policy(body.policy) if body.policy else None,
+            restriction=grants,
             label=body.label,
             description=body.description,
         )
@@ -227,7 +247,7 @@ class ServiceAccountRoutes(RouteGroup):
         found = self.service.reader.token(name=name)
         if found is None or not _is_visible(found, 0):
             raise NotFound(f"{name} was revoked while the request was in progress", outcome="applied")
-        return json_response(_account_json(found), status=status)
+        return json_response(_account_json_with_warnings(found), status=status)
 
 
 def _is_visible(token: Token, now_ms: int) -> bool:
@@ -271,3 +291,10 @@ def _account_json(account: Token) -> dict[str, Any]:
         "created_ms": account.created_ms,
         "expires_ms": account.expires_at_ms,
     }
+
+
+def _account_json_with_warnings(account: Token) -> dict[str, Any]:
+    fields = _account_json(account)
+    if fields["policy"]:
+        fields["warnings"] = policy_warnings(fields["policy"])
+    return fields

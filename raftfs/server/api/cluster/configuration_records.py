@@ -51,8 +51,7 @@ def to_record(found: object) -> models.PathRecord | models.NamedRecord:
         case commands.ImportBinding():
             return models.BindingRecord.model_validate(_binding_fields(found))
         case commands.SetAccessPolicy():
-            grants = [msgspec.structs.asdict(grant) for grant in found.policy.grants]
-            return models.AccessPolicyRecord.model_validate(msgspec.structs.asdict(found.policy) | {"grants": grants})
+            return models.AccessPolicyRecord.model_validate(_policy_fields(found.policy))
         case commands.ImportToken():
             return models.TokenRecord.model_validate(_token_fields(found))
         case commands.ImportShare():
@@ -68,6 +67,12 @@ def to_record(found: object) -> models.PathRecord | models.NamedRecord:
                 owner=_owner_record(found.owner),
             )
     raise TypeError(f"{type(found).__name__} has no record")
+
+
+def _policy_fields(policy: commands.AccessPolicy) -> Fields:
+    grants = [msgspec.structs.asdict(grant) for grant in policy.grants]
+    denials = [msgspec.structs.asdict(denial) for denial in policy.denials]
+    return {"name": policy.name, "document": policy.document, "grants": grants, "denials": denials or None}
 
 
 def _rules_fields(found: commands.ImportLifecycle) -> Fields:
@@ -185,7 +190,9 @@ def import_command(record: models.PathRecord | models.NamedRecord) -> commands.C
             binding = binding_command(record.name, record.provider, conditions, _grants(record.grants))
             return commands.ImportBinding(binding, record.created_ms, _lineage(record.ancestors))
         case models.AccessPolicyRecord():
-            return commands.SetAccessPolicy(commands.AccessPolicy(record.name, record.document, _grants(record.grants)))
+            grants = _grants(record.grants)
+            denials = _grants(record.denials or [])
+            return commands.SetAccessPolicy(commands.AccessPolicy(record.name, record.document, grants, denials))
         case models.TokenRecord():
             return _token_command(record)
         case models.LinkRecord() | models.PublicShareRecord():

@@ -120,7 +120,7 @@ class DependentKeyHandler:
             is_secret_chosen=not command.is_temporary,
         )
         validate_token_create(key, rules)
-        check_grants("key", command.restriction or [], rules)
+        check_grants("key", command.restriction or [], rules, is_policy=True)
         check_account_details(command.details, command.restriction, rules)
         if command.is_temporary:
             longest_ms = rules.temporary_key_s_max * 1000

@@ -21,7 +21,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
-from raftfs.server.state.access.policies import grants_of_policies
+from raftfs.server.state.access.policies import grants_of_user
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import (
     AccountDetails,
@@ -257,7 +257,7 @@ def _load_from_row(db: sqlite3.Connection, row: Mapping[str, Any]) -> Token:
         token = msgspec.structs.replace(token, details=_decode_details(row["details"]))
     if row.get("policies") is not None:
         names = row["policies"].split()
-        return msgspec.structs.replace(token, policies=names, grants=grants_of_policies(db, names))
+        return msgspec.structs.replace(token, policies=names, grants=grants_of_user(db, token.name, names))
     if row.get("parent") is None:
         return token
     restriction = None if row["restriction"] is None else decode_grants(row["restriction"])
@@ -431,7 +431,9 @@ def check_token_name(name: str, rules: Rules) -> None:
         )
 
 
-def check_grants(what: str, grants: Sequence[Grant], rules: Rules) -> None:
+def check_grants(what: str, grants: Sequence[Grant], rules: Rules, *, is_policy: bool = False) -> None:
+    """``is_policy``: they belong to an access policy or a restriction. Other grants have no wildcards, because the
+    administrator of /a could otherwise grant /ab."""
     if len(grants) > rules.token_grants_max:
         raise Rejected(Code.INVALID, f"a {what} can have at most {rules.token_grants_max} grants, not {len(grants)}")
     for grant in grants:
@@ -441,6 +443,8 @@ def check_grants(what: str, grants: Sequence[Grant], rules: Rules) -> None:
                 permissions.actions_of(grant.role)
             except InvalidRequest as error:
                 raise Rejected(Code.INVALID, error.detail) from None
+            if permissions.has_wildcard(grant) and not (is_policy and rules.policies_have_wildcards):
+                raise Rejected(Code.INVALID, f"the grants of this {what} cannot have a wildcard: use an access policy")
         elif grant.role not in rules.token_roles:
             raise Rejected(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
 

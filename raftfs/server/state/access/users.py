@@ -111,7 +111,8 @@ class UserCommandHandler:
     def _check_policy(self, policy: AccessPolicy) -> None:
         rules = self._meta.rules
         check_name("policy", policy.name, rules)
-        check_grants("policy", policy.grants, rules)
+        check_grants("policy", policy.grants, rules, is_policy=True)
+        check_grants("policy", policy.denials, rules, is_policy=True)
         check_range("the length of a policy", len(policy.document.encode()), 1, rules.policy_bytes_max)
 
     def _check_policy_capacity(self, added: int) -> None:
@@ -200,7 +201,7 @@ class UserCommandHandler:
         details = _changed_details(account.details or AccountDetails(), command)
         restriction = account.restriction if command.policy is None else command.restriction
         check_account_details(details, restriction, rules)
-        check_grants("key", restriction or [], rules)
+        check_grants("key", restriction or [], rules, is_policy=True)
         if command.secret is not None and command.secret.digest != account.digest:
             check_new_secret(self._db, account.name, command.secret, rules)
             parent = find_token(self._db, name=account.parent_name)

@@ -22,7 +22,7 @@ from raftfs.server.state.access.dependents import (
     encode_details,
     encode_restriction,
 )
-from raftfs.server.state.access.policies import find_access_policy, grants_of_policies
+from raftfs.server.state.access.policies import find_access_policy, grants_of_user
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
     check_grants,
@@ -202,7 +202,7 @@ class ConfigurationImporter:
         for name in policies:
             if find_access_policy(self._db, name) is None:
                 raise Rejected(Code.PRECONDITION_FAILED, f"this cluster lacks its policy {name}")
-        if grants_of_policies(self._db, policies) != token.grants:
+        if grants_of_user(self._db, token.name, policies) != token.grants:
             raise Rejected(Code.PRECONDITION_FAILED, "its policies grant other permissions in this cluster")
 
     def _replace_secret(self, user: Token, command: ImportToken) -> None:
@@ -222,7 +222,7 @@ class ConfigurationImporter:
         token = command.token
         if token.grants or token.is_issuer or token.name == command.parent or command.bindings is not None:
             raise Rejected(Code.INVALID, "a dependent key has no permissions other than those of its parent")
-        check_grants("key", command.restriction or [], self._meta.rules)
+        check_grants("key", command.restriction or [], self._meta.rules, is_policy=True)
         parent = find_token(self._db, name=command.parent)
         if parent is None or self._has_expired(parent.expires_at_ms):
             raise Rejected(Code.PRECONDITION_FAILED, f"this cluster lacks its parent, {command.parent}")
