@@ -9,7 +9,7 @@ from __future__ import annotations
 import hmac
 import re
 from base64 import b64encode
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -33,10 +33,9 @@ _SIGNED_PARAMETERS: Final = SUBRESOURCES | {
     "versionId",
 }  # fmt: skip
 """Every parameter that selects an operation is signed, or the holder of a URL could turn it into another operation."""
-_SIGNED_PARAMETERS_OF_READS: Final = _SIGNED_PARAMETERS - {
-    "attributes", "encryption", "ownershipControls", "policyStatus", "publicAccessBlock",
-}  # fmt: skip
-"""botocore does not sign these subresources. Reading them reveals no data."""
+_UNSIGNED_BY_BOTOCORE: Final = {"attributes", "encryption", "ownershipControls", "policyStatus", "publicAccessBlock"}
+"""Reading these reveals no data."""
+_UNSIGNED_BY_MINIO_GO: Final = {"events", "object-lock"}
 _EMBEDDED_PARAMETER: Final = re.compile(rf"&(?:{'|'.join(sorted(_SIGNED_PARAMETERS))})(?:[=&]|$)")
 
 
@@ -62,7 +61,7 @@ async def authenticate(request: S3Request, get_secret: SecretLookup, now: dateti
     claim = parse(request, now)
     signer = await _look_up_signer(claim.access_key, get_secret)
     headers = _signed_headers(request)
-    resources = _canonical_resources(request)
+    resources = _canonical_resources(request, headers)
     texts = [_string_to_sign(request.method, headers, date, each) for date in claim.dates for each in resources]
     _verify_signature(signer, claim.signature, texts)
     return signer, headers.get(PAYLOAD_HASH, UNSIGNED_PAYLOAD)
@@ -112,28 +111,43 @@ def _signed_headers(request: S3Request) -> dict[str, str]:
     return found
 
 
-def _canonical_resources(request: S3Request) -> list[str]:
+def _canonical_resources(request: S3Request, headers: Mapping[str, str]) -> list[str]:
     """Return the forms of the path and the query that the client may have signed."""
     paths = [request.raw_path]
     if not request.is_path_style:
         paths = [f"/{request.bucket}{request.raw_path}"]
     elif request.raw_path == f"/{request.bucket}":
         paths.append(f"{request.raw_path}/")
-    queries = [_canonical_query(request, _SIGNED_PARAMETERS)]
+    queries = [
+        _canonical_query(request, names, with_equals_sign)
+        for names in _acceptable_signed_names(request, headers)
+        # Some clients sign "?acl=" as they send it. Go's SDKs send "?acl=", but sign "?acl".
+        for with_equals_sign in (request.query.names_with_value, set[str]())
+    ]
+    return [path + query for path in paths for query in dict.fromkeys(queries)]
+
+
+def _acceptable_signed_names(request: S3Request, headers: Mapping[str, str]) -> Iterator[Set[str]]:
+    """Yield each set of parameters that the signature may cover. Clients omit the subresources that they do not know."""
+    yield _SIGNED_PARAMETERS
     if request.method == "GET":
-        queries.append(_canonical_query(request, _SIGNED_PARAMETERS_OF_READS))
-    return [path + query for path in paths for query in queries]
+        yield _SIGNED_PARAMETERS - _UNSIGNED_BY_BOTOCORE
+    if _is_presigned(request):  # its holder could add an omitted subresource
+        return
+    # A signed Content-MD5 ties a write to its document, so a replayed CreateBucket cannot enable object lock.
+    if request.method == "GET" or (request.method == "PUT" and headers.get("content-md5")):
+        yield _SIGNED_PARAMETERS - _UNSIGNED_BY_MINIO_GO
 
 
-def _canonical_query(request: S3Request, signed_names: Set[str]) -> str:
+def _canonical_query(request: S3Request, signed_names: Set[str], with_equals_sign: Set[str]) -> str:
+    """``with_equals_sign``: the names that are followed by ``=`` even if their value is empty."""
     parts = list[str]()
-    names_with_value = request.query.names_with_value
     for name, value in request.query.pairs:
         if name not in signed_names:
             continue
         if _EMBEDDED_PARAMETER.search(value):
             raise S3Error("InvalidArgument", f"The value of {name} is ambiguous. Use Signature Version 4")
-        parts.append(f"{name}={value}" if value or name in names_with_value else name)
+        parts.append(f"{name}={value}" if value or name in with_equals_sign else name)
     return f"?{'&'.join(sorted(parts))}" if parts else ""
 
 

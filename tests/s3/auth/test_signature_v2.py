@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
+import hmac
+from base64 import b64encode
 from datetime import UTC, datetime
 from email.utils import formatdate
 from typing import Any
@@ -62,3 +65,27 @@ def test_client_works_with_the_permissions_of_its_key(endpoint: Endpoint, bucket
 def test_invalid_requests_are_rejected(endpoint: Endpoint, headers: dict[str, Any], code: str) -> None:
     sent = {"Authorization": f"AWS {endpoint.key}:AAAA", "Date": formatdate(usegmt=True)} | headers
     assert f"<Code>{code}</Code>".encode() in urllib3.request("GET", endpoint.url, headers=sent).data
+
+
+def send(endpoint: Endpoint, method: str, target: str, signed_as: str, body: bytes = b"", *, md5: bool = False) -> int:
+    headers = {"Date": formatdate(usegmt=True), "Content-Type": "text/xml"}
+    if md5:
+        headers["Content-MD5"] = b64encode(hashlib.md5(body).digest()).decode()
+    text = "\n".join([method, headers.get("Content-MD5", ""), "text/xml", headers["Date"], signed_as])
+    signature = b64encode(hmac.digest(endpoint.secret.encode(), text.encode(), "sha1")).decode()
+    headers["Authorization"] = f"AWS {endpoint.key}:{signature}"
+    return urllib3.request(method, endpoint.url + target, body=body, headers=headers).status
+
+
+def test_empty_subresource_is_signed_with_or_without_its_equals_sign(endpoint: Endpoint, bucket: str) -> None:
+    path = f"/{bucket}/"
+    for signed, status in (("?location", 200), ("?location=", 200), ("", 403), ("?acl", 403)):
+        assert send(endpoint, "GET", f"{path}?location=", path + signed) == status
+
+
+def test_replayed_request_cannot_configure_object_lock(endpoint: Endpoint, s3: Any) -> None:
+    """minio-go does not sign this subresource, so its signature is that of CreateBucket, except for the Content-MD5."""
+    s3.create_bucket(Bucket="v2-lock", ObjectLockEnabledForBucket=True)
+    body = b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"
+    assert send(endpoint, "PUT", "/v2-lock/?object-lock=", "/v2-lock/", body) == 403
+    assert send(endpoint, "PUT", "/v2-lock/?object-lock=", "/v2-lock/", body, md5=True) == 200

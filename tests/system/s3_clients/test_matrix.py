@@ -72,6 +72,16 @@ def use_mc(run: Shell) -> None:
     found["MC_HOST_r"] = found["AWS_ENDPOINT_URL"].replace("://", f"://{credentials}@")
 
 
+def use_rclone(run: Shell) -> None:
+    """Define rclone's remote ``r`` for the gateway."""
+    run.environment |= {
+        "RCLONE_CONFIG_R_TYPE": "s3", "RCLONE_CONFIG_R_PROVIDER": "Other", "RCLONE_S3_UPLOAD_CUTOFF": "5M",
+        "RCLONE_CONFIG_R_ENDPOINT": run.environment["AWS_ENDPOINT_URL"], "RCLONE_CONFIG_R_REGION": "us-east-1",
+        "RCLONE_CONFIG_R_ACCESS_KEY_ID": run.environment["AWS_ACCESS_KEY_ID"],
+        "RCLONE_CONFIG_R_SECRET_ACCESS_KEY": run.environment["AWS_SECRET_ACCESS_KEY"],
+    }  # fmt: skip
+
+
 @client("AWS CLI (boto3)", "Python")
 def test_aws(run: Shell, fs: Client) -> None:
     """`s3 sync` in both directions with `--metadata`, server-side `cp`, `presign`, `rm --recursive`"""
@@ -122,12 +132,7 @@ def test_pyarrow(run: Shell, fs: Client) -> None:
 @client("rclone", "Go")
 def test_rclone(run: Shell, fs: Client) -> None:
     """`sync --metadata` in both directions, keeping modes and times; `check`, server-side copy, `purge`"""
-    run.environment |= {
-        "RCLONE_CONFIG_R_TYPE": "s3", "RCLONE_CONFIG_R_PROVIDER": "Other", "RCLONE_S3_UPLOAD_CUTOFF": "5M",
-        "RCLONE_CONFIG_R_ENDPOINT": run.environment["AWS_ENDPOINT_URL"], "RCLONE_CONFIG_R_REGION": "us-east-1",
-        "RCLONE_CONFIG_R_ACCESS_KEY_ID": run.environment["AWS_ACCESS_KEY_ID"],
-        "RCLONE_CONFIG_R_SECRET_ACCESS_KEY": run.environment["AWS_SECRET_ACCESS_KEY"],
-    }  # fmt: skip
+    use_rclone(run)
     run("rclone sync --metadata source r:$BUCKET/tree && rclone check source r:$BUCKET/tree")
     assert stored_files(fs, f"/{run.bucket}/tree") == FILES
     run("rclone copy --metadata r:$BUCKET/tree r:$BUCKET/copy && rclone sync --metadata r:$BUCKET/copy back")
@@ -246,6 +251,16 @@ def test_curl(run: Shell, fs: Client) -> None:
     assert run(f"{curl}/large").encode() == LARGE
     run(f"{curl}/large -X DELETE")
     assert stored_files(fs, f"/{run.bucket}") == {}
+
+
+def test_go_clients_sign_with_version_2(run: Shell, fs: Client) -> None:
+    use_mc(run)
+    use_rclone(run)
+    run('mc alias set old "$AWS_ENDPOINT_URL" "$AWS_ACCESS_KEY_ID" "$AWS_SECRET_ACCESS_KEY" --api s3v2')
+    run("mc mb --with-lock old/$BUCKET && mc retention set --default governance 1d old/$BUCKET")
+    run("rclone --s3-v2-auth copy source r:$BUCKET")  # one file has several parts
+    assert stored_files(fs, f"/{run.bucket}") == FILES
+    assert "GOVERNANCE" in run("mc retention info old/$BUCKET/x/large")
 
 
 def test_compatibility_table_in_the_manual_matches_these_tests() -> None:
