@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,6 +19,7 @@ from raftfs.s3.admin import encryption
 from raftfs.s3.auth.signature_v4 import sign_request
 from raftfs.s3.protocol.errors import S3Error
 from tests.s3.conftest import Endpoint
+from tests.support.iam_policies import allow, policy
 
 PREFIX = "/minio/admin/v3/"
 
@@ -115,3 +118,29 @@ def test_quota_keeps_the_limit_on_files(endpoint: Endpoint, bucket: str) -> None
         assert json.loads(admin.bucket_quota_get(bucket))["quota"] == size
     assert rejection(admin.bucket_quota_set, "no-such-bucket", 1)["Code"] == "NoSuchBucket"
     assert rejection(admin.bucket_quota_set, bucket, -1)["Code"] == "InvalidRequest"
+
+
+def test_requests_of_terraforms_provider_manage_a_service_account(endpoint: Endpoint, tmp_path: Path) -> None:
+    """Without a policy, the provider sends Go's zero value of one. It recognizes a deletion by the error's text."""
+    admin = admin_client(endpoint)
+    accounts = endpoint.fs.admin.service_accounts
+    file = tmp_path / "policy.json"
+    zero_value = '{"Version": "", "Statement": null}'
+    file.write_text(zero_value)
+    admin.add_service_account(access_key="terraform", secret_key="a-secret", policy_file=str(file))
+    inherited = accounts.show("terraform").grants
+    assert inherited
+
+    accounts.set("terraform", policy=policy(allow("GetObject", "team/*")))
+    for mistake in ('{"Version": "2012-10-17", "Statement": []}', '{"Statements": [{"Effect": "Allow"}]}'):
+        file.write_text(mistake)
+        with suppress(MinioAdminException):
+            admin.update_service_account(access_key="terraform", policy_file=str(file))
+        assert accounts.show("terraform").grants != inherited
+    file.write_text(zero_value)
+    admin.update_service_account(access_key="terraform", policy_file=str(file))
+    assert accounts.show("terraform").grants == inherited
+
+    admin.delete_service_account("terraform")
+    message = rejection(admin.get_service_account, "terraform")["Message"]
+    assert message == "The specified service account is not found (Specified service account does not exist)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -18,6 +18,14 @@ from raftfs.s3.call import S3Call
 from raftfs.s3.protocol.errors import S3Error
 
 _Body = TypeVar("_Body", bound=msgspec.Struct)
+_MESSAGES_OF_MISSING: Final = {
+    "XMinioAdminNoSuchPolicy": "The canned policy does not exist. (Specified canned policy does not exist)",
+    "XMinioAdminNoSuchUser": "The specified user does not exist. (Specified user does not exist)",
+    "XMinioInvalidIAMCredentials": (
+        "The specified service account is not found (Specified service account does not exist)"
+    ),
+}
+"""These texts are part of MinIO's protocol: Terraform's provider compares them to recognize a deleted account."""
 
 
 class AdminError(Exception):
@@ -89,5 +97,5 @@ def missing_as(code: str) -> Iterator[None]:
     """Translate NotFound into the error ``code``. Scripts use it to test whether something exists."""
     try:
         yield
-    except errors.NotFound as error:
-        raise AdminError(404, code, error.detail) from None
+    except errors.NotFound:
+        raise AdminError(404, code, _MESSAGES_OF_MISSING[code]) from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from datetime import UTC, datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -42,6 +42,14 @@ class _AccountChanges(msgspec.Struct, rename="camel"):
     new_expiration: _Time | None = None
 
 
+class _EmptyPolicy(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
+    """Go's zero value of a policy, which Terraform's provider sends for an account without one. A document with a
+    version or a misspelled field is not empty: its author meant to restrict the account."""
+
+    version: Literal[""] = ""
+    statement: tuple[()] | None = None
+
+
 async def add_account(call: AdminCall) -> Response:
     body = await call.read_encrypted_json(_NewAccount)
     secret = body.secret_key or make_s3_secret()
@@ -51,7 +59,7 @@ async def add_account(call: AdminCall) -> Response:
                 body.access_key or secrets.token_hex(10).upper(),
                 secret,
                 parent=body.target_user or call.access_key,
-                policy=_policy_text(body.policy),
+                policy=_policy_text(body.policy) or None,
                 label=body.name,
                 description=body.description,
                 expires_s=_lifetime_s(body.expiration),
@@ -91,8 +99,25 @@ async def describe_account(call: AdminCall) -> Response:
     """The response has the fields of both ``info-service-account`` and the newer ``info-access-key``."""
     with missing_as(_NO_SUCH_ACCOUNT):
         account = await call.store.admin.service_accounts.show(call.parameter("accessKey"))
-    details = {"policy": account.policy or "", "userType": "Service Account", "userProvider": "builtin"}
-    return await call.encrypted_response(_account_json(account) | details)
+    fields = _account_json(account) | {"userType": "Service Account", "userProvider": "builtin"}
+    fields["policy"] = account.policy or await _inherited_policy(call, account.parent)
+    if account.expires_ms is None:
+        del fields["expiration"]  # here, mc would take the epoch for a date
+    return await call.encrypted_response(fields)
+
+
+async def _inherited_policy(call: AdminCall, parent: str) -> str:
+    """Return the statements of the parent's policies as one document, or "" if the caller cannot read any."""
+    if not call.is_admin:
+        return ""
+    statements = []
+    try:
+        for name in (await call.store.admin.users.show(parent)).policies:
+            found = msgspec.json.decode((await call.store.admin.policies.show(name)).document)["Statement"]
+            statements += found if isinstance(found, list) else [found]
+    except errors.NotFound:  # the parent is a key, not a user
+        return ""
+    return msgspec.json.encode({"Version": "2012-10-17", "Statement": statements}).decode()
 
 
 async def list_accounts(call: AdminCall) -> Response:
@@ -128,8 +153,15 @@ def _require_access_to(call: AdminCall, parents: list[str]) -> None:
 
 
 def _policy_text(policy: msgspec.Raw) -> str | None:
+    """Return None if the request has no policy, and "" for the one that stands for the parent's permissions."""
     text = bytes(policy).decode(errors="replace")
-    return None if text == "null" else text
+    if text == "null":
+        return None
+    try:
+        msgspec.json.decode(policy, type=_EmptyPolicy)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return text
+    return ""
 
 
 def _lifetime_s(expiration: datetime | None) -> float | None:
@@ -146,14 +178,12 @@ def _expiration(account: ServiceAccount) -> datetime:
 
 
 def _account_json(account: ServiceAccount) -> dict[str, Any]:
-    fields = {
+    return {
         "accessKey": account.name,
         "parentUser": account.parent,
         "accountStatus": "on" if account.enabled else "off",
         "impliedPolicy": account.policy is None,
         "name": account.label,
         "description": account.description,
+        "expiration": _expiration(account),  # mc crashes if a listed account has none
     }
-    if account.expires_ms is None:
-        return fields
-    return {**fields, "expiration": _expiration(account)}

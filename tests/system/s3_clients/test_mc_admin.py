@@ -57,7 +57,7 @@ def test_other_subcommands(run: Shell) -> None:
     assert "mc-bob" in run("mc admin policy entities r --policy readwrite")
     assert "s3:*" in run("mc admin user policy r mc-bob")
     assert {"readonly", "readwrite", "writeonly"} <= set(run("mc admin policy list r").split())
-    assert "mc-nobody" in failure(run, "admin policy attach r readwrite --user mc-nobody")
+    assert "user does not exist" in failure(run, "admin policy attach r readwrite --user mc-nobody")
     assert "missing" in failure(run, "admin policy attach r missing --user mc-bob")
 
     created = query(run, "admin accesskey create bob --expiry-duration 24h --description nightly")
