@@ -55,7 +55,15 @@ _SETTINGS = {  # subresource: the name in its operations, and a document
     ),
 }
 _ABSENT_SETTINGS = ("accelerate", "logging", "requestPayment", "encryption", "replication", "website")
-_DELETABLE_SETTINGS = ("policy", "lifecycle", "tagging", "cors", "publicAccessBlock", *_ABSENT_SETTINGS[3:])
+_DELETABLE_SETTINGS = (
+    "policy",
+    "lifecycle",
+    "tagging",
+    "cors",
+    "ownershipControls",
+    "publicAccessBlock",
+    *_ABSENT_SETTINGS[3:],
+)
 _numbers = itertools.count()
 # MinIO closes some connections without notice after it has rejected a request.
 _pool = urllib3.PoolManager(
@@ -132,7 +140,7 @@ def _in_hours(hours: int) -> str:
     return f"{datetime.now(UTC) + timedelta(hours=hours):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def _deletion(bucket: str, key: str, version: str = "") -> Request:
+def deletion(bucket: str, key: str, version: str = "") -> Request:
     version_xml = version and f"<VersionId>{version}</VersionId>"
     return Request("POST", f"/{bucket}?delete", f"<Delete><Object><Key>{key}</Key>{version_xml}</Object></Delete>")
 
@@ -142,15 +150,16 @@ Preparation = Callable[[], Request]
 
 
 class ObjectRequests:
-    """The operations on keys that start with ``prefix``, in a bucket with object lock. ``root`` prepares them."""
+    """The operations on keys that start with ``prefix``, in a bucket with object lock. ``root`` prepares them.
+    The object that they read, and its old version, are written with ``headers``."""
 
-    def __init__(self, root: Key, bucket: str, prefix: str) -> None:
+    def __init__(self, root: Key, bucket: str, prefix: str, **headers: str) -> None:
         self._root = root
         self._bucket = bucket
         self._prefix = prefix
         self._file = f"/{bucket}/{prefix}file"
-        self._old_version = root.must("PUT", self._file, "old").headers["x-amz-version-id"]
-        self._etag = root.must("PUT", self._file, "new").headers["ETag"]
+        self._old_version = root.must("PUT", self._file, "old", **headers).headers["x-amz-version-id"]
+        self._etag = root.must("PUT", self._file, "new", **headers).headers["ETag"]
         self._upload = self._new_upload()
 
     def _new_key(self) -> str:
@@ -247,8 +256,8 @@ class ObjectRequests:
             "DeleteObject, directory": lambda: Request("DELETE", existing("/")),
             "DeleteObject, version": self._version_deletion,
             "DeleteObject, bypass": lambda: self._version_deletion(is_locked=True),
-            "DeleteObjects": lambda: _deletion(bucket, self._new_version()[0]),
-            "DeleteObjects, version": lambda: _deletion(bucket, *self._new_version()),
+            "DeleteObjects": lambda: deletion(bucket, self._new_version()[0]),
+            "DeleteObjects, version": lambda: deletion(bucket, *self._new_version()),
         }
 
     def __iter__(self) -> Iterator[tuple[str, Preparation]]:
@@ -281,11 +290,11 @@ def bucket_requests(root: Key, bucket: str, spare: str) -> Iterator[tuple[str, P
         "DeleteBucket, forced",
         lambda: with_spare(Request("DELETE", f"/{spare}", "", {"x-minio-force-delete": "true"})),
     )
-    for name, request in _setting_requests(bucket).items():
+    for name, request in setting_requests(bucket).items():
         yield name, lambda request=request: request
 
 
-def _setting_requests(bucket: str) -> dict[str, Request]:
+def setting_requests(bucket: str) -> dict[str, Request]:
     requests = {
         "ListBuckets": Request("GET", "/"),
         "HeadBucket": Request("HEAD", f"/{bucket}"),

@@ -57,7 +57,7 @@ _OPERATIONS_BY_ACTION: Final[Mapping[str, Sequence[str]]] = {
     ],
     "publish": [
         "PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl", "PutObjectAcl", "PutBucketOwnershipControls",
-        "PutPublicAccessBlock", "DeletePublicAccessBlock",
+        "DeleteBucketOwnershipControls", "PutPublicAccessBlock", "DeletePublicAccessBlock",
     ],
     "create-bucket": ["CreateBucket"],
     "delete-bucket": ["DeleteBucket"],
@@ -102,7 +102,7 @@ async def authorize(call: S3Call, operation: str, restriction: KeyRestriction | 
         return
     for need in _needs(call, operation):
         if not _is_met(need, call.grants):
-            raise _denial(need, call.grants)
+            raise _denial(need)
     call.is_authorized = True
 
 
@@ -138,10 +138,9 @@ async def _probe(call: S3Call, operation: str, denial: S3Error) -> None:
         await call.store.stat(call.path if call.key else call.bucket_path)
 
 
-def _denial(need: _Need, grants: Sequence[Grant]) -> S3Error:
-    granted = ", ".join(f"{grant.role}:{grant.prefix}" for grant in grants) or "no permissions"
-    message = f"permission denied: this request requires {need.actions}:{need.path}, but the key has {granted}"
-    error = S3Error("AccessDenied", message)
+def _denial(need: _Need) -> S3Error:
+    """The message omits the key's grants, because the holder of a presigned URL reads it too."""
+    error = S3Error("AccessDenied", f"permission denied: this request requires {need.actions}:{need.path}")
     error.denied_path = need.path
     return error
 

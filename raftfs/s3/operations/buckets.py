@@ -316,3 +316,8 @@ async def put_ownership_controls(call: S3Call) -> Response:
                 await public_access.remove_public_share(call, each.path)
     await _configure(call, ownership=ownership)
     return Response()
+
+
+async def delete_ownership_controls(call: S3Call) -> Response:
+    await _configure(call, ownership=None)
+    return Response(status=204)

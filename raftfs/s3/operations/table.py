@@ -81,6 +81,7 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("DELETE", ""): S3Operation("DeleteBucket", buckets.delete_bucket),
     ("DELETE", "policy"): S3Operation("DeleteBucketPolicy", policies.delete_policy),
     ("DELETE", "publicAccessBlock"): S3Operation("DeletePublicAccessBlock", public_access_block.delete_block),
+    ("DELETE", "ownershipControls"): S3Operation("DeleteBucketOwnershipControls", buckets.delete_ownership_controls),
     ("DELETE", "cors"): S3Operation("DeleteBucketCors", buckets.delete_cors),
     ("DELETE", "lifecycle"): S3Operation("DeleteBucketLifecycle", lifecycle.delete_lifecycle),
     ("DELETE", "tagging"): S3Operation("DeleteBucketTagging", buckets.delete_tagging),

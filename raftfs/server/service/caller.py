@@ -73,10 +73,12 @@ class Caller(msgspec.Struct):
             missing = permissions.smallest_role(missing)
             kind = "role"
         needed = f"the {kind} {missing} {path_label}" if path_label else f"{missing}:{path}"
-        granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
-        raise Forbidden(
-            f"permission denied: this request requires {needed}, but {self.name} has {granted}", outcome="not_applied"
-        )
+        message = f"permission denied: this request requires {needed}"
+        # S3 shows this message to whoever holds a presigned URL, and MinIO's errors do not reveal a key's policies.
+        if self.record is None or not self.record.has_changing_grants:
+            granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+            message += f", but {self.name} has {granted}"
+        raise Forbidden(message, outcome="not_applied")
 
     def require_role_because(self, reason: str, role: Need, path: str, advice: str, path_label: str = "") -> None:
         """Like ``require_role``, for a permission that the request needs only because of something stored."""

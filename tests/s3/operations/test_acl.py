@@ -190,6 +190,15 @@ def test_bucket_owner_enforced_disables_acls(s3: Any, bucket: str) -> None:
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
 
 
+def test_deleting_the_ownership_controls_restores_the_default(s3: Any, bucket: str) -> None:
+    default = s3.get_bucket_ownership_controls(Bucket=bucket)["OwnershipControls"]
+    enforced = {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]}
+    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=enforced)
+    for _ in range(2):
+        s3.delete_bucket_ownership_controls(Bucket=bucket)
+    assert s3.get_bucket_ownership_controls(Bucket=bucket)["OwnershipControls"] == default
+
+
 def test_read_only_key_cannot_make_a_bucket_public(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k")
     reader = endpoint.client("acl-reader", endpoint.fs.token_create("acl-reader", [f"reader:/{bucket}"], s3=True))
