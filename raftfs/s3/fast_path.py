@@ -35,13 +35,15 @@ from raftfs.s3.call import S3GatewaySettings, bucket_path, object_path
 from raftfs.s3.conditions import evaluate_read_conditions
 from raftfs.s3.local_reads import LocalReads
 from raftfs.s3.operations.objects import apply_range_to_response, object_headers, parse_range
-from raftfs.s3.protocol import parameters
+from raftfs.s3.protocol import minio_metadata, parameters
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import SESSION_TOKEN, S3Request, new_request_id
+from raftfs.s3.protocol.request import SESSION_TOKEN, TAGGING_DIRECTIVE, S3Request, new_request_id
 
 SlowPath: TypeAlias = Callable[[http.Request, StartedRead | None], Awaitable[Response]]
 _SLOW_PATH_HEADERS: Final = frozenset({"origin", "expect", "if-range"})
-_KNOWN_S3_HEADERS: Final = frozenset({"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode", SESSION_TOKEN})
+_KNOWN_S3_HEADERS: Final = frozenset(
+    {"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode", SESSION_TOKEN, TAGGING_DIRECTIVE}
+)
 _OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
 
 
@@ -249,6 +251,8 @@ class _PendingGet:
             if evaluate_read_conditions(request.headers, entry):
                 return None
             headers, start = object_headers(request, entry, settings), entry.start
+            if "x-amz-tagging-count" in headers and minio_metadata.wants_tags(request):
+                return None
             status = apply_range_to_response(request, headers, self._part, start, start + length, entry.size)
             headers["x-amz-request-id"] = new_request_id()
             return status, encode_response_head(Response(status=status, headers=headers), length=length) + body

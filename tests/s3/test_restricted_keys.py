@@ -199,3 +199,17 @@ def test_key_reads_a_public_object_that_it_may_only_write(endpoint: Endpoint, bu
     endpoint.fs.share(f"/{bucket}", public=True, listing=False)
     key = new_key(endpoint, f"put:/{bucket}/a")
     assert [key.outcome(Request("GET", f"/{bucket}/a")) for _ in range(5)] == ["200"] * 5  # also on the fast path
+
+
+def test_headers_with_locks_and_tags_need_their_own_actions(endpoint: Endpoint, root: Key) -> None:
+    root.must("PUT", "/headers", **{"x-amz-bucket-object-lock-enabled": "true"})
+    for name, header, value, action in (
+        ("held", "x-amz-object-lock-legal-hold", "ON", "get-retention"),
+        ("tagged", "x-amz-tagging", "k=v", "get-tags"),
+    ):
+        path = f"/headers/{name}"
+        root.must("PUT", path, "data", **{header: value, "x-amz-acl": "public-read"})
+        for role, expected in (("get", None), ("put", None), (f"get,{action}", value), ("reader", value)):
+            key = new_key(endpoint, f"{role}:/headers")
+            for method in ("GET", "HEAD", "GET"):  # the fast path takes the later ones
+                assert key.must(method, path, **{"x-amz-tagging-directive": "ACCESS"}).headers.get(header) == expected

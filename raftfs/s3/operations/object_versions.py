@@ -92,7 +92,8 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     """Return the error for a missing object, with headers that say whether a delete marker is the cause."""
     # A response to HEAD has no error code, so it is not worth a request to find out whether the bucket exists.
     error = S3Error("NoSuchKey") if call.request.method == "HEAD" else await call.not_found_error(bucket=bucket)
-    if error.code != "NoSuchKey" or call.store is call.anonymous_store:
+    # A caller whose lookups use the gateway's token may lack the permission to read the object.
+    if error.code != "NoSuchKey" or call.store in (call.anonymous_store, call.gateway_store):
         return error
     error.headers = {"x-amz-delete-marker": "false"}
     settings = await call.bucket_settings_for(path)

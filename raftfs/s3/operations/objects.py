@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftfs import errors, limits
+from raftfs import errors, limits, permissions
 from raftfs.buckets import NULL_ID
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.client.http.pending_write import PendingWrite
@@ -21,7 +21,7 @@ from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import format5_acls, public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
-from raftfs.s3.protocol import attributes, checksums, lock_headers
+from raftfs.s3.protocol import attributes, checksums, lock_headers, minio_metadata
 from raftfs.s3.protocol.attributes import Checksums, StoredObject
 from raftfs.s3.protocol.errors import S3Error, invalid_range_error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import S3Request
@@ -108,8 +108,23 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
     headers |= settings.version_header(entry)
     if settings.lifecycle.version and not (isinstance(entry, Version) and entry.until is not None):
         headers |= settings.lifecycle.expiration_header(request.key, entry.size, entry.metadata, entry.modified_ms)
-    if isinstance(entry, Entry) and entry.object_lock is not None:  # nodes send no locked version as a FramedEntry
-        headers |= lock_headers.response_headers(entry.object_lock)
+    return headers
+
+
+async def _headers_for_caller(call: S3Call, entry: Entry) -> dict[str, str]:
+    """Return ``object_headers``, and those that need another action than ``get``. The fast path has neither: nodes send
+    it no locked version, and it declines a request for an object's tags."""
+    headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
+    if call.store is call.anonymous_store:
+        return headers
+    if entry.object_lock is not None:
+        has_fixed_roles = call.grants is None  # every role includes the action
+        if has_fixed_roles or permissions.allows(call.grants or (), "get-retention", call.path):
+            headers |= lock_headers.response_headers(entry.object_lock)
+    if minio_metadata.wants_tags(call.request) and (tags := minio_metadata.encoded_tags(entry)):
+        grants = call.grants or await call.fetch_grants()
+        if permissions.allows(grants, "get-tags", call.path, is_directory=call.is_directory_key):
+            headers["x-amz-tagging"] = tags
     return headers
 
 
@@ -137,10 +152,9 @@ async def get_object(call: S3Call) -> Response:
         current = await stat_object(call)
         if not evaluate_read_conditions(call.request.headers, current):
             raise
-        settings = await call.bucket_settings_for(call.bucket_path)
-        return _not_modified_response(object_headers(call.request, current, settings))
+        return _not_modified_response(await _headers_for_caller(call, current))
     try:
-        headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
+        headers = await _headers_for_caller(call, entry)
         if evaluate_read_conditions(call.request.headers, entry):
             await download.aclose()
             return _not_modified_response(headers)
@@ -271,7 +285,7 @@ def _select_part(entry: Entry, number: int) -> RequestedRange:
 async def head_object(call: S3Call) -> Response:
     number = _parse_part_number(call)
     entry = await stat_object(call)
-    headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
+    headers = await _headers_for_caller(call, entry)
     if evaluate_read_conditions(call.request.headers, entry):
         return _not_modified_response(headers)
     if number is not None:

@@ -1,4 +1,4 @@
-"""An object's metadata and tags in the form that MinIO adds to listings and event records."""
+"""An object's metadata and tags in the form that MinIO adds to listings, reads and event records."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 from raftfs.models import Entry
 from raftfs.net.key_listing import KeyListingEntry
 from raftfs.s3.protocol import attributes, xml
+from raftfs.s3.protocol.request import TAGGING_DIRECTIVE, S3Request
 
 _XML_NAME_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9._-]*")
 
@@ -34,4 +35,13 @@ def metadata_xml(entry: Entry | KeyListingEntry) -> str:
 
 def tags_xml(entry: Entry | KeyListingEntry) -> str:
     """Return the UserTags element, or "" if the object has no tags."""
-    return xml.render_children({"UserTags": urlencode(attributes.stored_tags(entry), quote_via=quote) or None})
+    return xml.render_children({"UserTags": encoded_tags(entry) or None})
+
+
+def encoded_tags(entry: Entry | KeyListingEntry) -> str:
+    return urlencode(attributes.stored_tags(entry), quote_via=quote)
+
+
+def wants_tags(request: S3Request) -> bool:
+    """Return True if a read asks for the object's tags in a header. That is how mc copies them to another server."""
+    return request.header(TAGGING_DIRECTIVE) == "ACCESS"

@@ -15,7 +15,14 @@ from multidict import CIMultiDict
 from raftfs.s3.protocol import checksums, lock_headers
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
-from raftfs.s3.protocol.request import FORCE_DELETE, SESSION_TOKEN, SIGV4_PARAMETERS, SNOWBALL_EXTRACT, S3Request
+from raftfs.s3.protocol.request import (
+    FORCE_DELETE,
+    SESSION_TOKEN,
+    SIGV4_PARAMETERS,
+    SNOWBALL_EXTRACT,
+    TAGGING_DIRECTIVE,
+    S3Request,
+)
 
 Verdict = Literal["accept", "ignore", "reject"]
 
@@ -97,6 +104,8 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
 _MINIO_NAMES: Final[Mapping[str, str]] = {
     "DeleteBucket": FORCE_DELETE,
     "DeleteObject": FORCE_DELETE,
+    "GetObject": TAGGING_DIRECTIVE,
+    "HeadObject": TAGGING_DIRECTIVE,
     "ListObjectVersions": "?metadata",
     "ListObjectsV2": "?metadata",
     "ListenBucketNotification": "?ping ?prefix ?suffix",

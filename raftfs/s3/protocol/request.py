@@ -24,6 +24,7 @@ from raftfs.s3.protocol.errors import S3Error
 SESSION_TOKEN: Final = "x-amz-security-token"
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
 FORCE_DELETE: Final = "x-minio-force-delete"
+TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 SNOWBALL_EXTRACT: Final = "x-amz-meta-snowball-auto-extract"
 SIGV4_PARAMETERS: Final = frozenset({
     "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",

@@ -63,7 +63,7 @@ class LockedVersions:
 
     def require_deletable(self, row: LockedRow, *, bypass_governance: bool) -> None:
         if row.protection.legal_hold:
-            _reject(row, "has a legal hold, which an administrator must remove before it can be deleted")
+            self._reject_for_lock(row, "has a legal hold, which an administrator must remove before it can be deleted")
         self._require_no_retention(row, "it cannot be deleted", bypass_governance=bypass_governance)
 
     def _require_no_retention(self, row: LockedRow, consequence: str, *, bypass_governance: bool) -> None:
@@ -71,7 +71,14 @@ class LockedVersions:
         if not remaining_ms or (mode == "governance" and bypass_governance and self._is_administrator(row.path)):
             return
         advice = ", unless an administrator bypasses governance" if mode == "governance" else ""
-        _reject(row, f"is retained in {mode} mode for another {describe_duration(remaining_ms)}: {consequence}{advice}")
+        reason = f"is retained in {mode} mode for another {describe_duration(remaining_ms)}: {consequence}{advice}"
+        self._reject_for_lock(row, reason)
+
+    def _reject_for_lock(self, row: LockedRow, reason: str) -> NoReturn:
+        """``reason`` describes the lock, so only a caller that may read locks gets it."""
+        if not token_has_role(self._db, self._meta.token, "get-retention", row.path):
+            reason = "is protected by object lock"
+        _reject(row, reason)
 
     def check_metadata_change(self, command: SetMetadata, present: VersionRow) -> None:
         """Reject a change of what an application has stored with a locked version, such as its encryption keys."""
