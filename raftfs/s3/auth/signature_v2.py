@@ -128,7 +128,7 @@ def _canonical_resources(request: S3Request, headers: Mapping[str, str]) -> list
 
 
 def _acceptable_signed_names(request: S3Request, headers: Mapping[str, str]) -> Iterator[Set[str]]:
-    """Yield each set of parameters that the signature may cover. Clients omit the subresources that they do not know."""
+    """Yield each set of parameters that the signature may cover. Clients omit subresources that they do not know."""
     yield _SIGNED_PARAMETERS
     if request.method == "GET":
         yield _SIGNED_PARAMETERS - _UNSIGNED_BY_BOTOCORE
