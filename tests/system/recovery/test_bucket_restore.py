@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from blake3 import blake3
 
-from raftfs import AsyncClient, Client, LifecycleRule, LocalCluster, Transaction, backup, errors
+from raftfs import AsyncClient, Client, LifecycleRule, LocalCluster, backup, errors
 from raftfs.backup.store import object_path
 from raftfs.models.buckets import HistoryPolicy
 from tests.support.http_requests import send
@@ -181,10 +181,9 @@ def test_versions_that_the_name_still_has_stay(store: Store, tmp_path: Path) -> 
 
 
 def test_versions_of_the_deleted_bucket_do_not_displace_restored_ones(store: Store, tmp_path: Path) -> None:
-    tx = Transaction()
-    tx.mkdir("/aged")
-    tx.revision_floor = store.root.revision() + 100_000  # in a young cluster, the writer itself leaves enough room
-    store.root.commit(tx)
+    with store.root.transaction() as tx:
+        tx.mkdir("/aged")
+        tx.revision_floor = store.root.revision() + 100_000  # in a young cluster, the writer itself leaves enough room
     saved = store.versioned_bucket("limited", *(bytes([number]) for number in range(12)))
     store.root.set_history_policy("/limited", HistoryPolicy(versions=12))
     store.back_up(tmp_path / "b")
