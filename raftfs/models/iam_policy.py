@@ -237,6 +237,12 @@ def _parse_actions_and_resources(element: dict[str, Any], statement: _Statement)
     statement.spelled_out = frozenset(text.removeprefix("s3:") for text in s3_actions)
     resources = parse_resources(parse_strings(element.get("Resource"), "Resource"))
     statement.omissions += resources.omissions
+    if (
+        statement.is_denial
+        and EVERYWHERE not in resources.objects
+        and not all(one.startswith("s3:") for one in s3_actions)
+    ):
+        statement.omissions.append("MinIO ignores the Resource of an action without the prefix s3:, such as *")
     if condition != {}:
         _parse_condition(condition, names, resources.buckets, statement)
         return

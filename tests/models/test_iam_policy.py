@@ -175,7 +175,14 @@ def test_partly_exact_allow_grants_that_part(statement: dict[str, Any], granted:
     assert reason in warning
 
 
-@pytest.mark.parametrize(("statement", "reason"), [*INEXACT, (with_prefix("app", "a/*"), "Condition")])
+@pytest.mark.parametrize(
+    ("statement", "reason"),
+    [
+        *INEXACT,
+        (with_prefix("app", "a/*"), "Condition"),
+        ({**allow("", "app/*"), "Action": "*"}, "ignores the Resource"),
+    ],
+)
 def test_inexact_deny_is_rejected(statement: dict[str, Any], reason: str) -> None:
     with pytest.raises(UnsupportedPolicy, match=rf"^statement 2 \('Second'\): this Deny cannot .*{reason}"):
         translate_policy(policy(allow("GetObject", "other/*"), {**statement, "Effect": "Deny", "Sid": "Second"}))

@@ -53,7 +53,9 @@ def random_statement(generator: random.Random) -> dict[str, Any]:
     if generator.random() < 0.1:
         resources.append(generator.choice(INEXACT_RESOURCES))
     statement = (deny if is_denial else allow)(" ".join(actions), " ".join(resources))
-    if generator.random() < 0.15:
+    if is_denial and generator.random() < 0.05:
+        statement["Action"] = "*"
+    elif generator.random() < 0.15:
         operator = generator.choice(["StringLike", "StringLike", "StringEquals", "StringNotLike"])
         statement["Action"] = ["s3:ListBucket"]
         statement["Resource"] = allow("", generator.choice(["app", "app", "app*"]))["Resource"]

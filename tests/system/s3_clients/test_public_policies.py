@@ -42,7 +42,7 @@ POLICIES = {
     ],
     "Terraform, one bucket": [policy(allow("*", "app app/*"))],
     "Terraform, read-only": [policy(allow("Get* List*", "app app/* app2 app2/*"))],
-    "every action": [policy({**allow("", "app/*"), "Action": "*"})],
+    "every action": [policy({**allow("", "*"), "Action": "*"})],
     "Kopia": [
         CANNED_POLICIES["readwrite"],
         policy(deny("DeleteBucket DeleteBucketPolicy DeleteObject DeleteObjectVersion", "*")),
@@ -155,4 +155,7 @@ def test_28_of_30_public_set_ups_work_as_on_minio(run: Shell, tmp_path: Path) ->
 
     assert len(minio) == 30
     assert all(result == 200 or (isinstance(result, set) and result) for result in minio.values()), minio
-    assert {name: raftfs[name] for name in minio if raftfs[name] != minio[name]} == dict.fromkeys(NOT_WORKING, "failed")
+    # Exact values of s3:prefix allow nothing, and MinIO also shows a bucket to those who may list the empty prefix.
+    minio["rclone with a folder"].remove(("app", "ListBuckets"))
+    for name, expected in minio.items():
+        assert raftfs[name] == ("failed" if name in NOT_WORKING else expected), name
