@@ -13,7 +13,7 @@ from tests.deploy.test_inventories import start_playbook
 pytestmark = pytest.mark.deep
 
 
-def backup_problems(folder, backups):
+def backup_problems(folder, backups, **variables):
     here = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "ansible_pipelining": True}
     (folder / "hosts.yml").write_text(yaml.safe_dump({"raftfs_backups": {"hosts": {"f1": here}}}))
     _, *tasks = yaml.safe_load((DEPLOY / "roles/raftfs/tasks/backup_age.yml").read_text())  # the first needs systemd
@@ -26,7 +26,7 @@ def backup_problems(folder, backups):
         "raftfs_backup_offsite": {},
         "raftfs_backup_states": {"stdout_lines": ["inactive", "active"]},
     }
-    process = start_playbook(folder, str(folder / "play.yml"), "--extra-vars", json.dumps(given))
+    process = start_playbook(folder, str(folder / "play.yml"), "--extra-vars", json.dumps(given | variables))
     output, _ = process.communicate(timeout=300)
     assert process.returncode == 0, output
     return output
@@ -40,3 +40,11 @@ def test_unreadable_backup_directory_is_not_reported_as_empty(tmp_path):
     problems = backup_problems(tmp_path, backups)
     assert "cannot be listed" in problems
     assert "There is no backup" not in problems
+
+
+def test_unfinished_off_site_step_is_reported_although_systemd_has_forgotten_it(tmp_path):
+    report = tmp_path / "report.json"
+    variables = {"raftfs_backup_offsite": {"script": "false"}, "raftfs_backup_report": str(report)}
+    assert "did not finish" not in backup_problems(tmp_path, tmp_path / "backups", **variables)
+    report.touch()
+    assert "did not finish its off-site step" in backup_problems(tmp_path, tmp_path / "backups", **variables)

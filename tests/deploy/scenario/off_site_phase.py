@@ -29,7 +29,7 @@ async def copy_off_site(trial: Scenario) -> None:
     shutil.copy(restic, site.machine(_HOST).root / "usr/local/bin")  # the machines reach no mirror
     with off_site.bucket(trial.folder / "minio", HUB_ADDRESS) as url:
         variables = _variables(url)
-        configured = await site.play("site.yml", "--limit", _HOST, variables=variables)
+        configured = await site.play("site.yml", variables=variables)
         if servers.SECRET in configured.output + await site.run(_HOST, "systemctl show raftfs-backup"):
             raise CheckFailed("the playbook or the unit reveals a secret of the off-site step")
         before = await _reported_revision(trial)
@@ -56,7 +56,7 @@ async def copy_off_site(trial: Scenario) -> None:
             "restic restore latest --tag complete --target /tmp/downloaded && raftfs backup verify /tmp/downloaded"
         )
         await site.run(_HOST, f"{exports}{download} && ls /tmp/downloaded/backups/*-r{after}.jsonl")
-    await site.play("site.yml", "--limit", _HOST)
+    await site.play("site.yml")
     await site.run(_HOST, f"test ! -e {_SCRIPT} && ! systemctl cat raftfs-backup | grep offsite")
 
 
