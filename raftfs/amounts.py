@@ -1,6 +1,7 @@
 """The parsers for all durations and sizes that people write: in commands, apply files and configuration files.
 
-docs/reference/units.md defines the units. Kubernetes quantities and S3 requests have grammars of their own.
+docs/reference/units.md defines the units. Kubernetes quantities and S3 requests have grammars of their own. The
+dashboard repeats this one in ``static/common/amounts.js``.
 """
 
 from __future__ import annotations

@@ -188,7 +188,7 @@ def test_directory_shows_its_size_and_quota(browser: Browser, cluster: LocalClus
     browser.click("#about")
     browser.find("#panel .quota", "1 file, 3 KiB")
     browser.click("#panel button", "Quota")
-    browser.press("10", Keys.ENTER)
+    browser.press(Keys.TAB, "10", Keys.ENTER)
     browser.find("#panel .quota", "1 file of 10, 3 KiB")
     browser.wait_gone("dialog[open]")
     assert client.quota("/site").files_max == 10
@@ -206,7 +206,7 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
     browser.press(Keys.CONTROL + "a")
     browser.press(odd[1:], Keys.ENTER)
     browser.find("dialog h2", f"Quota for {odd}")
-    browser.press(Keys.TAB, "1", Keys.ENTER)
+    browser.press("1M", Keys.ENTER)
     browser.find(".table td", "3 KiB of 1 MiB")
     browser.wait_gone("dialog[open]")
     for dark, phone in ((True, True), (False, False)):
@@ -214,7 +214,7 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
         assert axe_violations(browser) == []
         assert browser.run(OVERFLOW_PIXELS) == 0
     browser.click(f'[aria-label="Edit the quota for {odd}"]')
-    browser.press("10", Keys.ENTER)
+    browser.press(Keys.TAB, "10", Keys.ENTER)
     browser.find(".table td", "1 of 10")
     browser.wait_gone("dialog[open]")
     assert (client.quota(odd).files_max, client.quota(odd).bytes_max) == (10, 1024 * 1024)

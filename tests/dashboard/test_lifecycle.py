@@ -35,14 +35,14 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
     browser.find("dialog h2", f"Lifecycle rule for {odd}")
     browser.press("logs", Keys.TAB, "logs/", Keys.ENTER)
     browser.find("dialog .problem", "Enter an age")
-    browser.press(Keys.TAB, "1")
+    browser.press(Keys.TAB, "1d")
     browser.find(".rule-preview", "would delete nothing now.")
     wait_until("the files are a second old", lambda: client.lifecycle_preview(odd, due).files == 3)
     browser.run("""
-        const unit = document.querySelector("dialog select");
-        unit.value = 1;
-        unit.dispatchEvent(new Event("input", {bubbles: true}));
-        unit.form.requestSubmit();
+        const age = document.querySelector("dialog .amount input");
+        age.value = "1s";
+        age.dispatchEvent(new Event("input", {bubbles: true}));
+        age.form.requestSubmit();
     """)  # saves before the preview can appear
     browser.find("dialog .problem", "Check the preview")
     assert f"{odd}/logs/a" in browser.find(".rule-preview", "would delete 2 files (2 KiB) now.").text
@@ -75,9 +75,9 @@ def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, 
     browser.click("#panel .rule button", "Edit")
     browser.find("dialog p", "Files tagged a=b. Delete old versions, except the newest 2.")
     client.set_lifecycle("/site", [added := LifecycleRule(id="added", expire_s=DAY_S), tagged])
-    browser.press(Keys.TAB * 4, "90", Keys.ENTER)
+    browser.press(Keys.TAB * 3, "90d", Keys.ENTER)
     browser.find("dialog .problem", "history_age_s")
-    browser.press(Keys.BACKSPACE, Keys.ENTER)
+    browser.press(Keys.BACKSPACE * 2, "d", Keys.ENTER)
     browser.find("#panel .rule", "Delete old versions after 9 days")
     browser.wait_gone("dialog[open]")
     assert client.lifecycle("/site").rules == [added, tagged.model_copy(update={"noncurrent_s": 9 * DAY_S})]

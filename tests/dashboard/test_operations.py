@@ -37,12 +37,12 @@ def test_history_is_shortened_only_after_a_warning(browser: Browser, cluster: Lo
     log_in(browser, cluster, "history-settings")
     browser.find(".figures", "30 days")
     browser.click("main button", "Change settings")
-    fill(browser, "Keep old versions", "60")
+    fill(browser, "Keep old versions", "2mo")
     client.cluster_configure({"history_versions": 50})  # the open form must not undo this
     submit(browser, "Save")
     browser.find(".figures", "60 days")
     browser.click("main button", "Change settings")
-    fill(browser, "Keep old versions", "7")
+    fill(browser, "Keep old versions", "1w")
     submit(browser, "Save", "kept for 7 days instead of 60 days")
     assert client.cluster_settings().history_age_s == 60 * DAY_S
     submit(browser, "Shorten history")
@@ -55,7 +55,7 @@ def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalClus
     client.snapshot_create("audit")
     log_in(browser, cluster, "snapshots")
     browser.click('[aria-label="Lock audit"]')
-    fill(browser, "Locked for", "3")
+    fill(browser, "Locked for", "3d")
     submit(browser, "Next", "Nobody can delete this snapshot for 3 days")
     browser.find("dialog .warn", "Without the lock, it is kept until you delete it")
     assert [one.locked for one in client.snapshot_list()] == [False]
@@ -63,7 +63,7 @@ def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalClus
     browser.find('.table tr:not(:has([aria-label^="Delete"]))', "Manual, locked")
 
     browser.click("main button", "Change schedule")
-    fill(browser, "Create a snapshot every", "1")
+    fill(browser, "Create a snapshot every", "24h")
     browser.click("dialog[open] [type=checkbox]")
     submit(browser, "Save", "Nobody can delete a scheduled snapshot for 14 days")
     submit(browser, "Save and lock")

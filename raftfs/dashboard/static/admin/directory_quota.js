@@ -1,15 +1,14 @@
 // The recursive size of a directory, and its quota.
 
 import {encodePath, getJson, request} from "../api/client.js";
+import {amountField, countOf, SIZE} from "../common/amount_fields.js";
 import {make} from "../common/dom.js";
 import {editedFields} from "../common/edits.js";
 import {formatBytes, formatCount, formatFileCount, formatQuantity} from "../common/format.js";
 import {showForm} from "../common/form_dialog.js";
 import {parent} from "../api/paths.js";
 import {hasRole} from "../api/permissions.js";
-import {labelled} from "../common/tables.js";
 
-const MIB = 1024 * 1024;
 const CONCURRENCY = 2; // a list needs one request per directory
 const CACHE_TTL_MS = 10000;
 
@@ -67,18 +66,18 @@ const describeKept = quota => `${formatQuantity(quota.kept_files, "kept version"
 
 /** Prompt for the quota of a directory, and call `changed(quota)` with the result. */
 export function askQuota(path, quota, changed) {
-  const number = value => make("input", {type: "number", min: 0, placeholder: "unlimited", value});
-  const files = number(quota.files_max), size = number(quota.bytes_max === null ? null : quota.bytes_max / MIB);
-  size.step = "any";
+  const size = amountField("Maximum size", quota.bytes_max, SIZE, {empty: "unlimited"});
+  const files = amountField("Maximum number of files", quota.files_max, countOf("file"), {empty: "unlimited"});
   showForm(`Quota for ${path}`, "Save", async () => {
-    const entered = {files_max: files.value ? Number(files.value) : null, bytes_max: size.value ? Math.round(Number(size.value) * MIB) : null};
+    const entered = {bytes_max: size.read(), files_max: files.read()};
     // The request replaces both limits, so one that was not edited gets its current value.
     const {files_max, bytes_max} = await getJson(quotaUrl(path));
     const json = {files_max, bytes_max, ...editedFields(quota, entered)};
     changed(await (await request("PUT", quotaUrl(path), {json})).json());
-  }, labelled("Maximum number of files", files), labelled("Maximum size (MiB)", size),
+  }, size.element, files.element,
   quota.kept_files ? make("p", {class: "soft"}, `Once saved, the limits also count the folder's ${describeKept(quota)}.`) : null);
-  files.focus();
+  size.input.focus();
+  size.input.select();
 }
 
 export async function quotaSection({path, type}) {

@@ -1,14 +1,12 @@
 // The settings that limit the history of files. Shortening the history needs a confirmation.
 
 import {getJson, request} from "../api/client.js";
+import {amountField, countOf, DURATION} from "../common/amount_fields.js";
 import {make} from "../common/dom.js";
 import {editedFields} from "../common/edits.js";
 import {showForm} from "../common/form_dialog.js";
-import {formatCount} from "../common/format.js";
+import {formatAge, formatCount} from "../common/format.js";
 import {notify, tryOrNotify} from "../common/notifications.js";
-import {labelled} from "../common/tables.js";
-import {ageField} from "./age_field.js";
-import {formatAge} from "./lifecycle_rules.js";
 import {fetchNow, figures, LivePage, note, panel} from "./live_page.js";
 
 export const SETTINGS_URL = "v1/cluster/settings";
@@ -27,18 +25,18 @@ const describeLosses = (now, {history_age_s: age, history_versions: versions}) =
 
 async function askSettings() {
   const before = await getJson(SETTINGS_URL);
-  const age = ageField("Keep old versions and deleted files for", before.history_age_s, {min: 0, required: true});
-  const versions = make("input", {type: "number", min: 0, required: true, value: before.history_versions});
+  const age = amountField("Keep old versions and deleted files for", before.history_age_s, DURATION);
+  const versions = amountField("Old versions per file", before.history_versions, countOf("version"));
   showForm("History settings", "Save", async () => {
     // Someone else may have changed the settings meanwhile: send only the edited ones, and compare with the current ones.
-    const entered = {history_age_s: age.seconds(), history_versions: Number(versions.value)};
+    const entered = {history_age_s: age.read(), history_versions: versions.read()};
     const changes = editedFields(before, entered);
     const losses = describeLosses(await getJson(SETTINGS_URL), changes);
     if (!losses.length) return save(changes);
     showForm("Shorten the history?", "Shorten history", () => save(changes), ...losses.map(text => make("p", {}, text)),
       make("p", {class: "warn"}, "History beyond the new limits will be deleted permanently in all folders, including the trash, " +
         "unless a history policy, a snapshot or object lock retains it. Raising the limits again does not bring it back."));
-  }, age.element, labelled("Old versions per file", versions));
+  }, age.element, versions.element);
 }
 
 export const historySettingsPage = new LivePage("History settings", async () => {

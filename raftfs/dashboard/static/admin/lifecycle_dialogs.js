@@ -1,11 +1,11 @@
 // The dialogs that add, edit and remove a lifecycle rule. The form previews what the rule would delete.
 
 import {request} from "../api/client.js";
+import {amountField, DURATION} from "../common/amount_fields.js";
 import {make, nameElement} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
-import {ageField} from "./age_field.js";
 import {describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
 
 const PREVIEW_DELAY_MS = 300;
@@ -69,17 +69,17 @@ function otherSettings(rule) {
 export function askRule(path, before, changed) {
   const text = attributes => make("input", {autocomplete: "off", spellcheck: "false", ...attributes});
   const id = text({required: true, maxlength: 255, value: before?.id}), prefix = text({placeholder: "all files", value: before?.prefix});
-  const expire = ageField("Delete files after", before?.expire_s, {placeholder: "never"});
-  const noncurrent = ageField("Permanently delete old versions after", before?.noncurrent_s, {placeholder: "default"});
+  const expire = amountField("Delete files after", before?.expire_s, DURATION, {empty: "never", min: 1});
+  const noncurrent = amountField("Permanently delete old versions after", before?.noncurrent_s, DURATION, {empty: "default", min: 1});
   const enabled = make("input", {type: "checkbox", checked: before?.enabled ?? true});
-  const settings = () => ({...before, prefix: prefix.value, expire_s: expire.seconds(), noncurrent_s: noncurrent.seconds()});
+  const settings = () => ({...before, prefix: prefix.value, expire_s: expire.read(), noncurrent_s: noncurrent.read()});
   const previewed = () => ({...settings(), id: "preview", enabled: true});
   const preview = new Preview(path);
   let timer;
 
   function schedulePreview() {
     clearTimeout(timer);
-    const hasActions = describeActions(settings()) !== "";
+    const hasActions = expire.isValid() && noncurrent.isValid() && describeActions(settings()) !== "";
     preview.clear(hasActions ? "Counting…" : "Enter an age to see what this rule would delete.");
     if (hasActions) timer = setTimeout(() => preview.show(previewed()).catch(() => { /* the preview shows the error */ }), PREVIEW_DELAY_MS);
   }

@@ -1,19 +1,9 @@
 // Describes lifecycle rules in words, and changes one rule of a directory.
 
 import {encodePath, getJson, request} from "../api/client.js";
-import {formatBytes, formatCount, formatQuantity, formatTime} from "../common/format.js";
-
-export const AGE_UNITS = [["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
+import {formatAge, formatBytes, formatCount, formatQuantity, formatTime} from "../common/format.js";
 
 export const lifecycleUrl = path => `v1/lifecycle${encodePath(path)}`;
-
-/** Return the largest entry of AGE_UNITS that expresses an age exactly. */
-export const ageUnit = seconds => AGE_UNITS.find(([, length]) => seconds % length === 0);
-
-export function formatAge(seconds) {
-  const [unit, length] = ageUnit(seconds);
-  return formatQuantity(seconds / length, unit);
-}
 
 const isSet = value => value !== null && value !== undefined;
 

@@ -3,6 +3,8 @@
 import {encodePath, getJson, request} from "../api/client.js";
 import {isTopLevel, join} from "../api/paths.js";
 import {hasRole, homeDirectory} from "../api/permissions.js";
+import {amountField} from "../common/amount_fields.js";
+import {DAY_S, parseSeconds, YEAR_S} from "../common/amounts.js";
 import {askDirectory} from "../common/directory_picker.js";
 import {make, nameElement} from "../common/dom.js";
 import {requireUnchanged} from "../common/edits.js";
@@ -17,6 +19,15 @@ import {fetchNow, LivePage, panel, table} from "./live_page.js";
 const MODES = {"": "None", governance: "Governance", compliance: "Compliance"};
 
 const formatPeriod = ({days, years}) => days ? formatQuantity(days, "day") : formatQuantity(years, "year");
+
+/** Return {days} or {years}, as `raftfs retention default` does. S3 clients are shown the unit that was chosen. */
+function parsePeriod(text) {
+  const seconds = parseSeconds(text);
+  if (!seconds || seconds % DAY_S) throw new Error(`“${text}” is not a number of days or years, such as 30d.`);
+  return /^\d+\s*y[a-z]*$/i.test(text) ? {years: seconds / YEAR_S} : {days: seconds / DAY_S};
+}
+
+const PERIOD = {parse: parsePeriod, format: ({days, years}) => days ? `${days}d` : `${years}y`, describe: formatPeriod, examples: "30 days or 7y"};
 
 export const describeRetention = retention => retention.mode ? `${MODES[retention.mode]} for ${formatPeriod(retention)}` : "None";
 
@@ -43,20 +54,18 @@ export async function askRetention(path, changed = objectLockPage.reload) {
   if (!hasRole("admin", path)) throw new Error(`Only an administrator of ${path} can enable object lock for it.`);
   const before = await fetchConfiguration(path);
   if (before && before.path !== path) throw new Error(`The object lock of ${before.path} already covers this folder.`);
-  const count = make("input", {type: "number", min: 1, required: true, value: before?.days ?? before?.years ?? 30});
-  const unit = make("select", {"aria-label": "Period (unit)"}, make("option", {}, "days"), make("option", {selected: Boolean(before?.years)}, "years"));
-  const period = make("div", {class: "age"}, labelled("Period", count), unit);
-  const showPeriod = () => { period.hidden = count.disabled = !mode.value; };
+  const period = amountField("Period", before?.mode ? {days: before.days, years: before.years} : {days: 30}, PERIOD);
+  const showPeriod = () => { period.element.hidden = period.input.disabled = !mode.value; };
   const mode = make("select", {onchange: showPeriod},
     Object.entries(MODES).map(([value, label]) => make("option", {value, selected: value === before?.mode}, label)));
   showPeriod();
   showForm(`Object lock for ${path}`, "Save", () => {
-    const retention = mode.value ? {mode: mode.value, [unit.value]: Number(count.value)} : {};
+    const retention = mode.value ? {mode: mode.value, ...period.read()} : {};
     const effects = describePermanentEffects(path, !before, retention), action = before ? "Use compliance mode" : "Enable object lock";
     if (!effects.length) return save(path, before, retention, changed);
     showForm(`${action} for ${path}?`, action, () => save(path, before, retention, changed),
       make("p", {}, `Default retention: ${describeRetention(retention)}`), ...effects.map(text => make("p", {class: "warn"}, text)));
-  }, labelled("Default retention", mode), period,
+  }, labelled("Default retention", mode), period.element,
   make("p", {class: "soft"}, "The default applies to versions that are written from now on. An administrator of the folder can " +
     "bypass governance mode; nobody can bypass compliance mode."));
 }

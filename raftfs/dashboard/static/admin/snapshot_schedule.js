@@ -1,12 +1,12 @@
 // The schedule by which the cluster creates snapshots.
 
 import {getJson, request} from "../api/client.js";
+import {amountField, DURATION} from "../common/amount_fields.js";
 import {make} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
+import {formatAge} from "../common/format.js";
 import {notify, tryOrNotify} from "../common/notifications.js";
-import {ageField} from "./age_field.js";
 import {SETTINGS_URL} from "./history_settings.js";
-import {formatAge} from "./lifecycle_rules.js";
 import {fetchNow, figures, LivePage, note, panel} from "./live_page.js";
 
 const TITLE = "Snapshot schedule";
@@ -22,11 +22,11 @@ async function save(schedule) {
 
 async function askSchedule() {
   const before = await getJson(SETTINGS_URL);
-  const every = ageField("Create a snapshot every", before.snapshot_every_s || null, {placeholder: "never"});
-  const keep = ageField("Keep each snapshot for", before.snapshot_keep_s, {required: true});
+  const every = amountField("Create a snapshot every", before.snapshot_every_s || null, DURATION, {empty: "never", min: 1});
+  const keep = amountField("Keep each snapshot for", before.snapshot_keep_s, DURATION, {min: 1});
   const locked = make("input", {type: "checkbox", checked: Boolean(before.snapshot_locked)});
   showForm(TITLE, "Save", () => {
-    const schedule = {snapshot_every_s: every.seconds() ?? 0, snapshot_keep_s: keep.seconds(), snapshot_locked: Number(locked.checked)};
+    const schedule = {snapshot_every_s: every.read() ?? 0, snapshot_keep_s: keep.read(), snapshot_locked: Number(locked.checked)};
     const shortening = before.snapshot_every_s && 2 * schedule.snapshot_keep_s < before.snapshot_keep_s
       ? make("p", {class: "warn"}, `New snapshots will be kept for ${formatAge(schedule.snapshot_keep_s)} instead of ${formatAge(before.snapshot_keep_s)}.`) : null;
     if (schedule.snapshot_every_s && locked.checked) {

@@ -1,13 +1,14 @@
 // The view of the named snapshots of the whole tree.
 
 import {postJson, getJson, request} from "../api/client.js";
+import {lifetimeField} from "../common/amount_fields.js";
 import {make} from "../common/dom.js";
 import {formatCount, formatTime} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {hasRole} from "../api/permissions.js";
-import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/tables.js";
+import {fillTable, labelled, loadTable, tableView} from "../common/tables.js";
 import {lockWarning, schedulePage} from "./snapshot_schedule.js";
 
 const body = make("tbody");
@@ -46,17 +47,17 @@ const shorteningWarning = (expiresMs, seconds) => expiresMs !== null && expiresM
   `The snapshot will be deleted when the lock ends. Without the lock, it is kept until ${expiresMs === null ? "you delete it" : formatTime(expiresMs)}.`);
 
 function askToLock({name, revision, expires_ms}, label) {
-  const {field, seconds} = expiryField();
-  Object.assign(field, {required: true, placeholder: ""});
-  showForm(`${label}: ${name}`, "Next", () => confirmLock({name, revision, expires_s: seconds()}, shorteningWarning(expires_ms, seconds())),
-    labelled("Locked for (days from now)", field), make("p", {class: "soft"}, "The snapshot expires when its lock ends."));
+  const lifetime = lifetimeField("Locked for (from now)");
+  showForm(`${label}: ${name}`, "Next", () => confirmLock({name, revision, expires_s: lifetime.read()}, shorteningWarning(expires_ms, lifetime.read())),
+    lifetime.element, make("p", {class: "soft"}, "The snapshot expires when its lock ends."));
 }
 
 function askNewSnapshot() {
-  const name = make("input", {required: true, autocomplete: "off"}), {field, seconds} = expiryField();
-  const locked = make("input", {type: "checkbox", onchange() { field.required = locked.checked; }});
-  showForm("Create a snapshot of all files", "Create", () => (locked.checked ? confirmLock : save)({name: name.value, expires_s: seconds()}),
-    labelled("Name", name), labelled("Expires after (days)", field), make("label", {class: "fields"}, locked, "Lock it until it expires"));
+  const name = make("input", {required: true, autocomplete: "off"});
+  const lifetime = lifetimeField("Expires after", {empty: "never"});
+  const locked = make("input", {type: "checkbox", onchange() { lifetime.input.required = locked.checked; }});
+  showForm("Create a snapshot of all files", "Create", () => (locked.checked ? confirmLock : save)({name: name.value, expires_s: lifetime.read()}),
+    labelled("Name", name), lifetime.element, make("label", {class: "fields"}, locked, "Lock it until it expires"));
   name.focus();
 }
 

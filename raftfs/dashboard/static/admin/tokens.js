@@ -1,6 +1,7 @@
 // The view of the tokens, S3 keys and client certificates that the caller can revoke, with a form for new ones.
 
 import {postJson, getJson, request} from "../api/client.js";
+import {lifetimeField} from "../common/amount_fields.js";
 import {copyField} from "../common/copy_field.js";
 import {make} from "../common/dom.js";
 import {formatCount, formatTime, formatTimeAgo} from "../common/format.js";
@@ -11,7 +12,7 @@ import {notify} from "../common/notifications.js";
 import {hasAccessControl, hasRole} from "../api/permissions.js";
 import {s3KeyFields} from "../common/s3_key_fields.js";
 import {canGenerateSecrets, generateS3Key, generateToken} from "../api/secrets.js";
-import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/tables.js";
+import {fillTable, labelled, loadTable, tableView} from "../common/tables.js";
 
 const KIND_LABELS = {token: "Token", s3: "S3 key", certificate: "Client certificate"};
 const KIND_NOUNS = {token: "token", s3: "S3 key", certificate: "certificate"};
@@ -89,16 +90,16 @@ function askNewCredential() {
     title: "Up to 63 characters: letters, digits and . _ @ -"});
   const kind = make("select", {}, ...Object.entries(kinds).map(([value, label]) => make("option", {value}, label)));
   const grants = grantFields();
-  const {field, seconds} = expiryField();
+  const lifetime = lifetimeField("Expires after", {empty: "never"});
   async function create() {
     const {secret, fields} = await {token: generateToken, s3: generateS3Key, certificate: () => ({fields: {certificate: true}})}[kind.value]();
-    await postJson("v1/tokens", {name: name.value, grants: grants.read(), expires_s: seconds(), ...fields});
+    await postJson("v1/tokens", {name: name.value, grants: grants.read(), expires_s: lifetime.read(), ...fields});
     reload();
     if (secret) showSecret(name.value, kind.value, secret); else notify(`Authorized certificate ${name.value}`);
   }
   showForm("New credential", "Create", create, noAuthWarning(),
     canGenerateSecrets() ? null : make("p", {class: "soft"}, "Creating tokens and S3 keys in the browser requires HTTPS. Use raftfs token create instead."),
-    labelled("Name", name), labelled("Type", kind), ...grants.fields, labelled("Expires after (days)", field));
+    labelled("Name", name), labelled("Type", kind), ...grants.fields, lifetime.element);
   name.focus();
 }
 

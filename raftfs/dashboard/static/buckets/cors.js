@@ -1,6 +1,8 @@
 // The CORS rules of a bucket, which let web pages of other origins use the S3 gateway.
 
 import {hasRole} from "../api/permissions.js";
+import {amountField, DURATION} from "../common/amount_fields.js";
+import {parseSeconds} from "../common/amounts.js";
 import {checkbox} from "../common/checkbox.js";
 import {make} from "../common/dom.js";
 import {isSame, requireUnchanged} from "../common/edits.js";
@@ -12,6 +14,8 @@ import {updateBucket} from "./requests.js";
 const METHODS = ["GET", "PUT", "POST", "DELETE", "HEAD"];
 // Scripts need the ETag to complete a multipart upload.
 const NEW_RULE = {id: null, origins: [], methods: ["GET", "HEAD"], headers: ["*"], exposed: ["ETag"], max_age_s: null};
+// As in apply files and in the HTTP header, a plain number means seconds.
+const MAX_AGE = {...DURATION, parse: text => parseSeconds(text, "s"), examples: "600s, 10min or 1h"};
 
 /** Create a field for a list. `read()` returns the original items unless the text was edited. */
 function listField(label, items, attributes = {}) {
@@ -27,18 +31,17 @@ function ruleFields(rule, remove) {
   const headers = listField("Allowed request headers", rule.headers);
   const exposed = listField("Exposed response headers", rule.exposed);
   const boxes = new Map(METHODS.map(method => [method, checkbox(method, rule.methods.includes(method))]));
-  const maxAge = make("input", {type: "number", min: 0, value: rule.max_age_s, placeholder: "browser's default"});
+  const maxAge = amountField("Cache preflight responses for", rule.max_age_s, MAX_AGE, {empty: "browser's default"});
   const element = make("fieldset", {class: "cors-rule"}, make("legend", {}, rule.id ? `Rule ${rule.id}` : "Rule"), origins.element,
     make("div", {class: "fields", role: "group", "aria-label": "Allowed methods"}, [...boxes.values()].map(box => box.element)),
-    headers.element, exposed.element, labelled("Cache preflight responses for (seconds)", maxAge),
+    headers.element, exposed.element, maxAge.element,
     make("button", {type: "button", onclick: remove}, "Remove rule"));
 
   function read() {
     const inOriginalOrder = [...new Set([...rule.methods, ...METHODS])];
     const methods = inOriginalOrder.filter(method => boxes.get(method)?.input.checked);
     if (!methods.length) throw new Error("Choose at least one method for each rule.");
-    const max_age_s = maxAge.value ? Number(maxAge.value) : null;
-    return {...rule, origins: origins.read(), methods, headers: headers.read(), exposed: exposed.read(), max_age_s};
+    return {...rule, origins: origins.read(), methods, headers: headers.read(), exposed: exposed.read(), max_age_s: maxAge.read()};
   }
   return {element, read};
 }

@@ -3,11 +3,10 @@
 import {getJson, request} from "../api/client.js";
 import {hasRole, hasRoleAnywhere} from "../api/permissions.js";
 import {SETTINGS_URL} from "../admin/history_settings.js";
-import {formatAge} from "../admin/lifecycle_rules.js";
 import {checkbox} from "../common/checkbox.js";
 import {make} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
-import {formatFileCount, formatQuantity} from "../common/format.js";
+import {formatAge, formatFileCount, formatQuantity} from "../common/format.js";
 import {notify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
 import {bucketUrl, fetchBucket} from "./requests.js";

@@ -2,15 +2,13 @@
 
 import {encodePath, getJson, request} from "../api/client.js";
 import {hasRole} from "../api/permissions.js";
-import {ageField} from "../admin/age_field.js";
-import {formatAge} from "../admin/lifecycle_rules.js";
+import {amountField, countOf, DURATION} from "../common/amount_fields.js";
 import {checkbox} from "../common/checkbox.js";
 import {make} from "../common/dom.js";
 import {editedFields, requireUnchanged} from "../common/edits.js";
 import {showForm} from "../common/form_dialog.js";
-import {formatQuantity} from "../common/format.js";
+import {formatAge, formatQuantity} from "../common/format.js";
 import {notify} from "../common/notifications.js";
-import {labelled} from "../common/tables.js";
 
 const UNLIMITED = {age_s: null, versions: null};
 const SUBJECT = "the history policy";
@@ -59,17 +57,17 @@ async function askPolicy({name}, changed) {
   const shown = before.policy ?? UNLIMITED;
   const isInherited = before.policy && !hadOwn;
   const own = checkbox("This bucket has its own history policy", hadOwn, isInherited ? "Otherwise, the policy of / applies." : null);
-  const age = ageField("Keep old versions for", shown.age_s, {min: 0, placeholder: "unlimited"});
-  const versions = make("input", {type: "number", min: 0, placeholder: "unlimited", value: shown.versions});
-  const limits = make("fieldset", {class: "plain-fields"}, age.element, labelled("Old versions per file", versions));
+  const age = amountField("Keep old versions for", shown.age_s, DURATION, {empty: "unlimited"});
+  const versions = amountField("Old versions per file", shown.versions, countOf("version"), {empty: "unlimited"});
+  const limits = make("fieldset", {class: "plain-fields"}, age.element, versions.element);
   const showLimits = () => { limits.hidden = limits.disabled = !own.input.checked; };
   own.input.addEventListener("change", showLimits);
   showLimits();
 
   async function submit() {
     const hasOwn = own.input.checked;
-    const edited = editedFields(shown, {age_s: age.seconds(), versions: versions.value ? Number(versions.value) : null});
-    const staysAsItIs = hasOwn === hadOwn && (!hasOwn || !Object.keys(edited).length);
+    const edited = hasOwn ? editedFields(shown, {age_s: age.read(), versions: versions.read()}) : {};
+    const staysAsItIs = hasOwn === hadOwn && !Object.keys(edited).length;
     if (staysAsItIs) return;
     const current = await getJson(policyUrl(path));
     requireUnchanged(SUBJECT, before.set_on, current.set_on);

@@ -24,6 +24,7 @@ export function showForm(title, button, submit, ...fields) {
       if (!dialog.open) notify(`${title}: ${error.message}`, {bad: true}); // the dialog was cancelled meanwhile
       problem.textContent = escapeInvisible(error.message);
       problem.hidden = false;
+      dialog.querySelector("[aria-invalid]")?.focus();
     } finally {
       busy = false;
     }

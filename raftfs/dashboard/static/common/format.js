@@ -34,6 +34,17 @@ export function formatSeconds(seconds) {
   return seconds < 5400 ? `${formatCount(Math.round(seconds / 60))} min` : `${formatCount(Math.round(seconds / 3600))} h`;
 }
 
+const AGE_UNITS = [["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
+
+/** Return the largest entry of AGE_UNITS that expresses whole seconds exactly. */
+export const ageUnit = seconds => AGE_UNITS.find(([, length]) => seconds % length === 0);
+
+/** Format whole seconds exactly, as "90 minutes". */
+export function formatAge(seconds) {
+  const [unit, length] = ageUnit(seconds);
+  return formatQuantity(seconds / length, unit);
+}
+
 /** Format a time, without the date if it is today. */
 export function formatTime(ms) {
   const then = new Date(ms);

@@ -3,8 +3,6 @@
 import {make} from "./dom.js";
 import {tryOrNotify} from "./notifications.js";
 
-const DAY_S = 86400;
-
 /** Create a view with a table, a button that adds a row, and elements `below`. `emptyMessage` replaces an empty
  *  table. */
 export const tableView = (id, title, button, headings, body, emptyMessage, ...below) => make("section", {class: "view"},
@@ -37,9 +35,3 @@ export async function loadTable(body, what, load) {
 }
 
 export const labelled = (label, field) => make("label", {class: "labelled"}, label, field);
-
-/** Create a field for a lifetime in days. `seconds()` returns null, meaning no expiry, if it is empty. */
-export function expiryField() {
-  const field = make("input", {type: "number", min: 1, max: 36500, placeholder: "never"});
-  return {field, seconds: () => field.value ? Number(field.value) * DAY_S : null};
-}
