@@ -18,6 +18,9 @@ let isChangingSession = false; // requests are expected to get status 401 meanwh
 /** Return true if the caller has a session from single sign-on, and not an access token or a certificate. */
 export const hasSession = () => account?.kind === "session";
 
+/** Return the name of the caller's token, or null without access control. */
+export const ownName = () => account.name;
+
 export const ownGrants = () => account.grants;
 
 /** Return true if leaving the page would lose an editor's text or interrupt an upload. */
