@@ -26,7 +26,8 @@ from tests.support.clusters import run_cluster, wait_until
 
 STATEMENT = {"Effect": "Allow", "Action": "s3:Get*", "Resource": "arn:aws:s3:::photos/*"}
 POLICY = json.dumps({"Version": "2012-10-17", "Statement": [STATEMENT]})
-ALICE = "alice@example.org"
+ALICE = "alice+#1&!@example.org"
+THUMBS = "thumbs#2+&"
 NAMES = ".credentials th > :first-child"
 
 
@@ -43,7 +44,7 @@ def create_users(cluster: LocalCluster) -> None:
         client.admin.users.set("bob", secret=secret_of("bob"))
         client.admin.tokens.create("ci", ["reader:/photos"])
         accounts = client.admin.service_accounts
-        accounts.create("thumbs", secret_of("thumbs"), parent=ALICE, policy=POLICY, label="<b>Web", description="a & b")
+        accounts.create(THUMBS, secret_of(THUMBS), parent=ALICE, policy=POLICY, label="<b>Web", description="a & b")
         accounts.create("builds", secret_of("builds"), parent="ci")
 
 
@@ -86,24 +87,24 @@ def test_users_and_service_accounts_are_listed_disabled_and_enabled(browser: Bro
     browser.find(".credentials .nested th", "<b>Web: a & b")
     assert list(zip(browser.texts(NAMES), browser.texts('.credentials [data-label="Type"]'), strict=True)) == [
         (ALICE, "User with photos, writeonly"),
-        ("thumbs", f"Service account of {ALICE}, with its own policy"),
+        (THUMBS, f"Service account of {ALICE}, with its own policy"),
         ("bob", "User with no policy"),
         ("ci", "Token"),
         ("builds", "Service account of ci"),
         ("dev", "S3 key"),
     ]
-    assert toggles(browser) == [f"Disable {name}" for name in (ALICE, "thumbs", "bob", "builds")]
+    assert toggles(browser) == [f"Disable {name}" for name in (ALICE, THUMBS, "bob", "builds")]
 
     toggle(browser, "Disable", ALICE, "also applies to its 1 service account")
     browser.find(".credentials .nested", "Parent is disabled")
-    assert [can_read(cluster, name) for name in (ALICE, "thumbs", "builds")] == [False, False, True]
+    assert [can_read(cluster, name) for name in (ALICE, THUMBS, "builds")] == [False, False, True]
     assert axe_violations(browser) == []
 
-    toggle(browser, "Disable", "thumbs")
+    toggle(browser, "Disable", THUMBS)
     toggle(browser, "Enable", ALICE)
-    assert [can_read(cluster, name) for name in (ALICE, "thumbs")] == [True, False]
-    toggle(browser, "Enable", "thumbs")
-    assert can_read(cluster, "thumbs")
+    assert [can_read(cluster, name) for name in (ALICE, THUMBS)] == [True, False]
+    toggle(browser, "Enable", THUMBS)
+    assert can_read(cluster, THUMBS)
 
 
 @pytest.mark.deep

@@ -83,8 +83,7 @@ function showSecret(name, kind, secret) {
 
 export function askNewCredential(changed) {
   const kinds = canGenerateSecrets() ? ["token", "s3", "certificate"] : ["certificate"];
-  const name = make("input", {required: true, autocomplete: "off", pattern: "[A-Za-z0-9._@\\-]{1,63}",
-    title: "Up to 63 characters: letters, digits and . _ @ -"});
+  const name = make("input", {required: true, autocomplete: "off"}); // the server checks it, as the data format decides what is valid
   const kind = make("select", {}, kinds.map(value => make("option", {value}, KINDS[value].label)));
   const grants = grantFields();
   const lifetime = lifetimeField("Expires after", {empty: "never"});
