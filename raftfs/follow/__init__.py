@@ -11,7 +11,8 @@ from raftfs.follow.lag import measure_lag
 from raftfs.follow.left_out import list_left_out
 from raftfs.follow.replication_and_failover import detach, fail_back, follow, forget_target, promote, switch_over
 from raftfs.follow.target import read_status
-from raftfs.follow.withheld_versions import purge_withheld, restore_withheld
+from raftfs.follow.withheld_restore import restore_withheld
+from raftfs.follow.withheld_versions import purge_withheld
 from raftfs.models.replication import FailedPath, FollowStatus, Lag, Marker
 
 __all__ = [

@@ -3,6 +3,7 @@ comparison. Each is one step, after which the standby marker has the new source 
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -39,10 +40,12 @@ from raftfs.follow.batch import (
     with_copies_as_resets,
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.step import ReplicationStep, repeat_change
 from raftfs.follow.target import Standby
 from raftfs.models import Bookmark, Change, WatchEvent
 from raftfs.models.replication import Marker
+from raftfs.portable.version_export import read_histories
 from raftfs.revisions import StoreRevision
 
 TREE_MISMATCH_ERRORS: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
@@ -52,6 +55,8 @@ _CHANGED_PATHS_MAX: Final = 5000  # above this, comparing the whole tree is fast
 
 async def prepare_events(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> Sequence[WatchEvent]:
     """Return the events, changed so that applying them gives every version the ID that it has at the source."""
+    if target.copies_versions:
+        events = await _with_harmless_markers(reader, target, events)
     copies = [one for event in events for one in event.changes if (one.change, one.type) == ("copied", "directory")]
     if not (copies and target.has_format_6):
         return events
@@ -61,6 +66,30 @@ async def prepare_events(reader: SourceReader, target: Standby, events: Sequence
             if buckets.VERSIONING_KEY in (await reader.source.stat(bucket)).metadata:
                 versioned.append(bucket)
     return [with_copies_as_resets(event, versioned) for event in events]
+
+
+async def _with_harmless_markers(
+    reader: SourceReader, target: Standby, events: Sequence[WatchEvent]
+) -> Sequence[WatchEvent]:
+    """While versioning is suspended, the permanent deletion of a file looks like a delete marker with the ID null. That
+    would replace the standby's null version before it can be withheld, so the marker gets another ID."""
+
+    def leaves_null_marker(change: Change) -> bool:
+        return (change.change, change.type, change.version_id) == ("removed", "file", buckets.NULL_ID)
+
+    removed = {one.path for event in events for one in event.changes if leaves_null_marker(one)}
+    removed = {path for path in removed if is_replicated(path, target.marker.paths) and not path_too_long_message(path)}
+    for path, history in (await read_histories(reader.source, sorted(removed))).items():
+        if any(record.version_id == buckets.NULL_ID for record in history.records):
+            removed.remove(path)
+    if not removed:
+        return events
+    prepared = [event.model_copy(deep=True) for event in events]
+    for event in prepared:
+        for change in event.changes:
+            if change.path in removed and leaves_null_marker(change):
+                change.version_id = f"{buckets.NO_ALIAS:016x}{secrets.token_hex(8)}"
+    return prepared
 
 
 async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) -> None:

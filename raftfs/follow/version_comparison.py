@@ -1,11 +1,12 @@
 """Makes the histories of paths on a standby equal to the source's. It never changes a current file, and deletes
-nothing: a version that the source lacks is withheld."""
+only exact duplicates: a version that the source lacks is withheld."""
 
 from __future__ import annotations
 
 import logging
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -15,11 +16,13 @@ from raftfs import limits
 from raftfs.buckets import NULL_ID
 from raftfs.client import Transaction
 from raftfs.client.http.body import SeekableBody
+from raftfs.errors import ObjectLocked
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.failures import SkippedFileList, path_too_long_message
 from raftfs.follow.target import Standby
+from raftfs.follow.withheld_order import find_duplicates
 from raftfs.follow.withheld_versions import withhold
 from raftfs.models.replication import FailedPath
 from raftfs.portable.version_export import read_histories, read_version
@@ -31,6 +34,7 @@ from raftfs.revisions import StoreRevision
 log = logging.getLogger(__name__)
 
 _WITHHOLDING_ROUNDS_MAX: Final = 4  # hiding a version can reveal an older copy with the same ID
+_DUPLICATES_MAX: Final = 100  # that one comparison deletes of a path
 _NEWEST_ENTRIES_MIN: Final = 32  # shorter histories are always compared completely
 _RETENTION_SLACK_MS: Final = 86_400_000  # a copied or renamed file gets the default retention from its arrival
 _LOCKED: Final = "the source has deleted a version or reduced its lock, but it is locked on the target"
@@ -68,6 +72,7 @@ class VersionComparison:
             return
         originals, copies = await self._read_both_sides(paths, event_counts or {})
         await self._withhold_deleted_versions(originals, copies)
+        await self._delete_copies_of_moved_versions(copies)
         for path in paths:
             self.missing.discard(path)
             self.surplus.discard(path)
@@ -132,6 +137,17 @@ class VersionComparison:
             await withhold(self._target, deleted)
             paths = sorted({one.record.path for one in deleted})
             copies |= await read_histories(self._target.client, paths)
+
+    async def _delete_copies_of_moved_versions(self, copies: dict[str, KeyHistory]) -> None:
+        """A restore of withheld versions returns a version to the position of its superseded copy. That would be wrong
+        for one that the source has moved above other entries, as a restore from the trash does."""
+        client = self._target.client
+        paths = [path for path, copy in copies.items() if any(_was_moved(one, copy) for one in copy.superseded)]
+        for path, copy in (await read_histories(client, paths, chunks=True)).items():
+            revisions = [one.revision for one in find_duplicates(copy) if _was_moved(one, copy)]
+            if revisions:
+                with suppress(ObjectLocked):
+                    await client.history.delete(path, revisions[:_DUPLICATES_MAX], as_replicator=True)
 
     def _find_surplus(self, original: KeyHistory, copy: KeyHistory) -> list[StoredVersion]:
         matches = match_versions(self._records_for(original, copy), copy.versions)
@@ -239,6 +255,12 @@ def _with_later_dates(records: list[VersionRecord], copy: KeyHistory) -> list[Ve
             until_ms = max(wanted.retain_until_ms or 0, match.record.lock.retain_until_ms or 0)
             combined[number] = replace(records[number], lock=replace(wanted, retain_until_ms=until_ms))
     return combined
+
+
+def _was_moved(superseded: StoredVersion, history: KeyHistory) -> bool:
+    """Return True if other entries lie between the two copies of a version."""
+    following = next((one for one in history.versions if one.position > superseded.position), None)
+    return following is not None and following.record.version_id != superseded.record.version_id
 
 
 def _is_locked(record: VersionRecord) -> bool:

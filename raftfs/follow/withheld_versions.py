@@ -8,8 +8,7 @@ from typing import Final, Literal
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import json_request
-from raftfs.errors import InvalidRequest
-from raftfs.follow.target import Standby, read_status
+from raftfs.follow.target import Standby
 from raftfs.models.replication import Processed, ReleaseRequest, WithholdRequest
 from raftfs.paths import StorePath
 from raftfs.portable.versions import StoredVersion
@@ -29,27 +28,15 @@ async def withhold(target: Standby, versions: Sequence[StoredVersion]) -> None:
             revisions = dict(sorted(revisions.items())[done.count :])
 
 
-async def restore_withheld(target: AsyncClient, path: StorePath = "/") -> int:
-    """Make the withheld versions and delete markers at and below a path visible again, and return their number.
-    Raises InvalidRequest if the path is still replicated, because the replicator would withhold them again."""
-    marker = (await read_status(target)).marker
-    top = paths.normalize(path)
-    roots = [] if marker is None or marker.is_promoted else marker.paths
-    if any(paths.is_inside(top, root) or paths.is_inside(root, top) for root in roots):
-        raise InvalidRequest(f"{top} is still replicated, so its versions would be withheld again: promote the standby")
-    return await _release(target, path, "restore")
-
-
 async def purge_withheld(target: AsyncClient, path: StorePath = "/") -> int:
     """Erase the withheld versions and delete markers at and below a path now, and return their number."""
-    return await _release(target, path, "purge")
-
-
-async def _release(target: AsyncClient, path: StorePath, action: Literal["restore", "purge"]) -> int:
-    body = ReleaseRequest(path=paths.normalize(path), action=action)
     total = 0
-    while True:
-        done = await target._fetch_json(json_request("POST", "/v1/follow/release", body, None), Processed)
-        if not done.count:
-            return total
-        total += done.count
+    while count := await release_once(target, paths.normalize(path), "purge"):
+        total += count
+    return total
+
+
+async def release_once(target: AsyncClient, path: str, action: Literal["restore", "purge"]) -> int:
+    """Release some entries of a path or, if it has none, some below it. Return their number."""
+    request = json_request("POST", "/v1/follow/release", ReleaseRequest(path=path, action=action), None)
+    return (await target._fetch_json(request, Processed)).count

@@ -129,6 +129,7 @@ ROUTES: Final = {
     "follow/lag": Route("/v1/follow/lag", _POST_PATHS),
     "follow/changes": Route("/v1/follow/changes", _by_path("GET")),
     "follow/withhold": Route("/v1/follow/withhold", _POST_PATHS),
+    "follow/withheld": Route("/v1/follow/withheld", {"GET": RequiredAccess.ADMIN}),
     "follow/release": Route("/v1/follow/release", _POST_PATHS),
     "backups": Route("/v1/backups", {"GET": RequiredAccess.ADMIN, "POST": RequiredAccess.PATHS}),
     "backups/secrets": Route("/v1/backups/secrets", _by_path("GET")),

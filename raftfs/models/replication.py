@@ -145,6 +145,31 @@ class ReleaseRequest(_Request):
     action: Literal["restore", "purge"]
 
 
+class WithheldEntry(_Response):
+    """A version or delete marker that a standby hides.
+
+    - ``id``: identifies it in the listing.
+    - ``position``, ``revision``: as in ``ExportedVersion``. The entry has both again once it is released.
+    - ``is_by_product``: true for a delete marker that only replication has created, and that the source never listed.
+    """
+
+    id: int
+    path: str
+    position: int
+    revision: int
+    version_id: str
+    is_marker: bool
+    is_by_product: bool
+    modified_ms: int
+    size: int
+
+
+class WithheldPage(_Response):
+    """Withheld ``entries``, sorted by path and ID. The last page is empty."""
+
+    entries: list[WithheldEntry]
+
+
 class Processed(_Response):
     """The ``count`` of the items that a request has processed."""
 

@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.bucket_versions import VersionSelector
+from raftfs.buckets import NULL_ID
 from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http.body import SeekableBody
@@ -260,19 +261,28 @@ async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
 
 def _to_history(entries: list[_Entry], truncated: set[str]) -> KeyHistory:
     versions = list[StoredVersion]()
+    superseded = list[StoredVersion]()
     hidden = set[int]()
     selector = VersionSelector()
     for entry in entries:
         origin = entry.revision if entry.is_marker else entry.contents_revision
+        has_new_data = not selector.has_seen(origin)
         version_id = _select(selector, entry, origin)
-        if not version_id or entry.more:  # an incomplete entry was deleted while its chunks were being listed
-            hidden.add(entry.position)
+        if version_id and not entry.more:  # an incomplete entry was deleted while its chunks were being listed
+            versions.append(_to_version(entry, None if entry.version_id is None else version_id, origin))
             continue
-        record = _to_record(entry, None if entry.version_id is None else version_id)
-        is_transient = not (record.is_current or entry.is_kept or record.lock)
-        version = StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
-        versions.append(version)
-    return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden), entries[0].path in truncated)
+        hidden.add(entry.position)
+        is_complete_file = not (entry.is_marker or entry.is_hidden or entry.more)
+        if is_complete_file and has_new_data and entry.version_id not in (None, NULL_ID):
+            superseded.append(_to_version(entry, entry.version_id, origin))
+    path = entries[0].path
+    return KeyHistory(path, versions[::-1], frozenset(hidden), path in truncated, tuple(superseded))
+
+
+def _to_version(entry: _Entry, version_id: str | None, origin: int) -> StoredVersion:
+    record = _to_record(entry, version_id)
+    is_transient = not (record.is_current or entry.is_kept or record.lock)
+    return StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
 
 
 def _select(selector: VersionSelector, entry: _Entry, origin: int) -> str:

@@ -116,6 +116,8 @@ class KeyHistory(NamedTuple):
     """The positions of the entries that are no versions of their own, such as those with older metadata."""
     is_truncated: bool = False
     """True if older entries were not read."""
+    superseded: tuple[StoredVersion, ...] = ()
+    """The hidden versions whose ID a newer one has too. A standby writes a version again if it becomes current again."""
 
     @property
     def records(self) -> list[VersionRecord]:

@@ -277,7 +277,11 @@ def restore_withheld_versions(
     to_cert: TargetCert = None,
     to_key: TargetKey = None,
 ) -> None:
-    """Restore the versions that a promoted standby's source had deleted."""
+    """Undo the permanent deletions that a promoted standby has withheld.
+
+    Versions and delete markers return in their original order, and each file's newest version becomes current. A
+    deleted bucket is restored too. If the command is interrupted, repeat it.
+    """
     _run("restore-withheld", None, _Target(to, to_token, to_ca, to_cert, to_key), _Options(paths=paths))
 
 
@@ -525,7 +529,7 @@ class _SourceAndStandby:
         lines = [*more, *omissions.lines("not replicated: ")]
         if status.withheld is not None and status.withheld.first_due_ms is not None:
             lines.append(
-                f"withheld: {plural(status.withheld.versions, 'version')} that the source has deleted "
+                f"withheld: {plural(status.withheld.versions, 'version')} that the source lacks "
                 f"({output.human_bytes(status.withheld.bytes)}), kept until at least "
                 f"{output.local_time(status.withheld.first_due_ms)}; see `raftfs replicate restore-withheld`"
             )

@@ -399,6 +399,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("follow/withhold", "POST"): [
         Row("/v1/follow/withhold", ADMIN, 412, {"if_match": 0, "revisions": {"/team/f": [1]}})
     ],
+    ("follow/withheld", "GET"): [Row("/v1/follow/withheld", ADMIN)],
     ("follow/release", "POST"): [Row("/v1/follow/release", ADMIN, 200, {"path": "/team", "action": "restore"})],
     ("backups", "GET"): [Row("/v1/backups", ADMIN)],
     ("backups", "POST"): [Row("/v1/backups", READ_ALL, 204, _BACKUP)],

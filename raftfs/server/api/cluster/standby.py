@@ -21,6 +21,7 @@ from raftfs.server.service.authorization import has_role, readable_roots, requir
 from raftfs.server.state import Reader, ReportReplicationLag
 from raftfs.server.state.commands import ReleaseWithheld, WithholdVersions
 from raftfs.server.state.files.standby import load_replication_progress
+from raftfs.server.state.queries.withheld_listing import list_withheld
 from raftfs.server.state.standby_markers import (
     DirectoryTimestamps,
     EntryTimestamps,
@@ -36,6 +37,11 @@ from raftfs.server.state.storage.withheld_versions import load_withheld_totals
 
 _AFTER: Final = Parameter("after", "The `cursor` of the previous response.")
 _UNTIL: Final = Parameter("until", "Omit the changes that were made at later revisions.", int_schema())
+_WITHHELD_QUERY: Final = (
+    Parameter("path", "List only the entries at or below this path.", {"type": "string", "default": "/"}),
+    Parameter("after", "The `path` of the last entry of the previous page."),
+    Parameter("after_id", "The `id` of that entry.", int_schema()),
+)
 
 
 class StandbyRoutes(RouteGroup):
@@ -129,10 +135,31 @@ class StandbyRoutes(RouteGroup):
         result = await self.service.proposer.write(WithholdVersions(body.if_match, revisions), write)
         return json_response({"count": result.pruned})
 
+    @operation(
+        "GET /v1/follow/withheld",
+        "List the withheld versions and delete markers at and below a path.",
+        text="Requires `admin:/`.",
+        query=(*FRESHNESS_QUERY, *_WITHHELD_QUERY),
+        responses={200: ResponseSpec("One page of the entries.", shapes.WithheldPage)},
+    )
+    async def withheld(self, request: Request) -> Response:
+        top = normalize(request.query.get("path") or ROOT)
+        after = request.query.get("after") or ""
+        after_id = request.query.get("after_id") or 0
+
+        def read(reader: Reader) -> Response:
+            progress = reader.run_query(load_replication_progress, reader.applied_position().format)
+            own_until = shapes.Progress.model_validate_json(progress or b"{}").own_until
+            rows = reader.run_query(list_withheld, top, after, after_id, limits.PAGE_ENTRIES_DEFAULT, own_until)
+            return json_response({"entries": [row._asdict() for row in rows]})
+
+        return (await self.service.files.query(ROOT, parse_read_options(request), read, needed="admin"))[0]
+
     @json_write_endpoint(
         "POST /v1/follow/release",
         "Restore or erase the withheld versions at and below a path.",
-        text="Requires `admin:/`. Repeat the request until its count is 0.",
+        text="Requires `admin:/`. Repeat the request until its count is 0. It changes no current file: "
+        "`raftfs replicate restore-withheld` also does that.",
         body=shapes.ReleaseRequest,
         responses={200: ResponseSpec("This many versions and delete markers were processed.", shapes.Processed)},
     )
