@@ -45,6 +45,14 @@ _MERGE_GROUP_FILES: Final = 100
 _CONCURRENT_CHANGE_ERRORS: Final = (PreconditionFailed, AlreadyExists, IsADirectory, NotADirectory)
 
 
+def _has_become_private(new: TreeEntry, old: TreeEntry) -> bool:
+    return old.public and not new.public
+
+
+def _is_unchanged(new: TreeEntry, old: TreeEntry) -> bool:
+    return is_same_except_etag(new, old) and not _has_become_private(new, old)
+
+
 class FailbackMerge:
     """Merges the old source's tree at ``revision`` into the cluster ``promoted``. Clients keep writing to ``promoted``,
     so every change is conditional. ``common`` is its revision with the last tree that both clusters had; if that is
@@ -70,13 +78,19 @@ class FailbackMerge:
         for root in roots:
             base = self._common or RemoteTree(self._promoted, await self._promoted.revision())
             files: list[EntryDiff] = []
-            async with aclosing(diff_trees(self._old_tree, base, root, is_same_except_etag)) as found:
+            made_private: list[TreeEntry] = []  # applied last, because a new revision would look like a conflict
+            async with aclosing(diff_trees(self._old_tree, base, root, _is_unchanged)) as found:
                 async for new, old, revision in found:
                     either = new or old
                     assert either is not None
                     if reason := path_too_long_message(either.path):
                         self._log_skipped(either.path, reason)
-                    elif new is None:
+                        continue
+                    if new is not None and old is not None and _has_become_private(new, old):
+                        made_private.append(old)
+                        if is_same_except_etag(new, old):
+                            continue
+                    if new is None:
                         assert old is not None
                         await self._merge_removal(old.path)
                     elif new.type == "directory":
@@ -87,6 +101,7 @@ class FailbackMerge:
                         await for_each(files, self._merge_file, self._reader.jobs)
                         files.clear()
             await for_each(files, self._merge_file, self._reader.jobs)
+            await for_each(made_private, self._make_private, self._reader.jobs)
 
     async def _commit(self, txn: Transaction, author: Author | TreeAuthor | None) -> TransactionResult:
         if self._keeps_authors:
@@ -111,6 +126,15 @@ class FailbackMerge:
 
     async def _current_tree(self) -> RemoteTree:
         return RemoteTree(self._promoted, await self._promoted.revision())
+
+    async def _make_private(self, entry: TreeEntry) -> None:
+        """Revoke public access to an entry, unless the promoted cluster has replaced its data since."""
+        present = await (await self._current_tree()).entry(entry.path)
+        if present is None or not present.public or (present.type, present.chunks) != (entry.type, entry.chunks):
+            return
+        with suppress(NotFound, NotADirectory):
+            await self._promoted.shares.set_public(entry.path, False)
+            log.warning("%s made %s private: made it private on the other cluster too", self._name, entry.path)
 
     async def _merge_removal(self, path: str) -> None:
         """Remove what the old source removed, except entries that the promoted cluster has changed or added."""

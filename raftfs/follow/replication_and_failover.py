@@ -19,12 +19,14 @@ from raftfs.errors import (
     PreconditionFailed,
     SnapshotNotFound,
     StorageFull,
+    TooLarge,
 )
 from raftfs.follow import advice, snapshots
 from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.follow.batch import normalize_roots
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.extras import ExtrasRequest
+from raftfs.follow.failback_access import fingerprint_configuration
 from raftfs.follow.failures import count_skipped_files
 from raftfs.follow.feed import has_marker_revision
 from raftfs.follow.free_space import remove_extraneous
@@ -202,7 +204,14 @@ async def _attempt_promotion(standby: Standby) -> None:
     marker = standby.copy_marker_with(is_promoted=True, is_returning=False, goal=None)
     if marker.revision is None and (standby.marker.is_returning or standby.status.is_hidden):  # abandons the failback
         marker.turn = 0
-    await standby.commit(marker)
+    progress = None
+    if standby.status.progress is not None:
+        digests = await fingerprint_configuration(standby.client)
+        progress = standby.progress.model_copy(update={"promoted_with": digests})
+    try:
+        await standby.commit(marker, progress=progress)
+    except (StorageFull, TooLarge):  # without the digests, a failback merges less and reports more
+        await standby.commit(marker)
     if standby.status.is_hidden:
         await standby.reload_and_verify_marker()
         snapshot = await snapshots.snapshot_for_role_change(standby.client, "unfinished", standby.status.newest)

@@ -26,13 +26,15 @@ from raftfs.errors import (
     UpgradeUnfinished,
     UploadNotFound,
 )
-from raftfs.follow import advice, feed, free_space, replay, snapshots
-from raftfs.follow.batch import replicated_changes, split_into_batches
+from raftfs.follow import advice, failback_deletions, feed, free_space, replay, snapshots
+from raftfs.follow.batch import outermost_paths, replicated_changes, split_into_batches
 from raftfs.follow.configuration import WAITS_FOR_FILES, ConfigurationReplicator
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.enrollment import StandbyReplicationSetup
 from raftfs.follow.extras import ExtrasRequest
+from raftfs.follow.failback_access import AccessMerge
 from raftfs.follow.failback_merge import FailbackMerge
+from raftfs.follow.failback_report import FailbackReport
 from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import periodic_lag_reports, report_lag
 from raftfs.follow.left_out import to_left_out
@@ -42,7 +44,7 @@ from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.follow.versions import VersionReplicator
 from raftfs.models import SnapshotEntry, WatchEvent
-from raftfs.models.replication import FailedPath
+from raftfs.models.replication import FailedPath, FollowStatus
 from raftfs.portable.omissions import Omissions
 from raftfs.revisions import StoreRevision
 
@@ -218,19 +220,24 @@ class Replicator:
         if source.marker is None:
             raise advice.source_mismatch_error(self.enrollment.request, target.marker, source)
         snapshot = await snapshots.snapshot_for_role_change(target.client, "returned", target.status.newest)
-        preserved = f"; its snapshot {snapshot} preserves its current state" if snapshot else ""
+        preserved = f"; its snapshot {snapshot} preserves its current state until you delete it" if snapshot else ""
         log.info("merging the changes that only %s has%s", name, preserved)
         async with AsyncExitStack() as stack:
             common = None  # the source's revision of the last tree that both clusters had
+            # Otherwise the standby was restored or rebuilt, and everything that it lacks would count as deleted.
+            is_same_cluster = is_marker_source(source.marker, target.status)
+            has_history = False
             with suppress(Pruned):
-                # Otherwise the standby was restored or rebuilt, and every file it lacks would count as deleted.
-                is_same_cluster = is_marker_source(source.marker, target.status)
-                if is_same_cluster and await feed.has_marker_revision(target.client, source.marker):
+                has_history = is_same_cluster and await feed.has_marker_revision(target.client, source.marker)
+                if has_history:
                     common = await stack.enter_async_context(pinned_revision(reader.source, source.shown))
+            # Credentials are replicated ahead of the files, even if the initial copy was never completed.
+            was_copying = is_same_cluster and source.marker.revision is None and source.marker.turn > 0
+            unmerged = await self._merge_revocations(source, is_continuous=has_history or was_copying)
             if common is None:
                 log.warning(
                     "the clusters have no common revision: all files of both are kept, including those that one "
-                    "of them deleted"
+                    "of them deleted. Repeat any deletion of files or versions on the promoted cluster"
                 )
             back = reader._replace(source=target.client)
             await FailbackMerge(back, target.status.newest, reader.source, common, name).run(self._roots)
@@ -240,12 +247,28 @@ class Replicator:
             copied = source.copied.model_copy(update={"snapshots": copies})
             marker = target.copy_marker_with(is_returning=False, goal=common)
             progress = target.with_own_versions(marker)
+            progress.unmerged = to_left_out(unmerged)
             progress.copies = {} if source.progress is None else source.progress.copies
+            if has_history and source.progress is not None and source.marker.version_cursor is not None:
+                progress.shared_until = source.marker.revision or 0
+                lacking = [*(source.failures or ()), *source.progress.missing_versions]
+                progress.unshared = outermost_paths([*source.progress.uncompared, *(one.path for one in lacking)])
             await target.commit(marker, is_hidden=True, copied=copied, progress=progress)
             await replay.update_standby_by_full_diff(reader, target, common)
             await self._versions.start()
         with suppress(SnapshotNotFound, Forbidden):
             await reader.source.snapshots.delete(f"promoted-at-r{source.shown}")
+
+    async def _merge_revocations(self, source: FollowStatus, *, is_continuous: bool) -> Omissions:
+        """Repeat on the source what the standby has revoked, and return what comes back nevertheless."""
+        promoted = self._reader.source
+        returning = self._target.client
+        report = FailbackReport(self._target.status.cluster_id)
+        await AccessMerge(promoted, source, report, is_continuous=is_continuous).run(returning, self._roots)
+        if is_continuous:
+            await failback_deletions.report_deleted_versions(returning, promoted, source, report)
+            await failback_deletions.report_deleted_snapshots(returning, promoted, source, report)
+        return report.unmerged
 
     async def _catch_up_by_tree_diff(self) -> None:
         """Update the standby by comparing whole trees: to the revision that an interrupted update was aiming for, or

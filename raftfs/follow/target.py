@@ -103,7 +103,14 @@ class Standby:
 
     def with_own_versions(self, marker: Marker) -> Progress:
         """Return a copy of ``progress`` which says that the versions so far have not come from the marker's source."""
-        return self.progress.model_copy(update={"own_until": self.status.newest, "own_turn": marker.turn})
+        progress = self.progress.model_copy()
+        progress.own_until = self.status.newest
+        progress.own_turn = marker.turn
+        progress.shared_until = 0
+        progress.unshared = []
+        progress.promoted_with = {}
+        progress.unmerged = []
+        return progress
 
     @property
     def newest_tree(self) -> RemoteTree:

@@ -38,7 +38,10 @@ _DUPLICATES_MAX: Final = 100  # that one comparison deletes of a path
 _NEWEST_ENTRIES_MIN: Final = 32  # shorter histories are always compared completely
 _RETENTION_SLACK_MS: Final = 86_400_000  # a copied or renamed file gets the default retention from its arrival
 _LOCKED: Final = "the source has deleted a version or reduced its lock, but it is locked on the target"
-_OWN: Final = "the source lacks a version that the target had before it became a standby, and that may be the only copy"
+_OWN: Final = (
+    "the source lacks a version that the target had before it became a standby, and that may be the only copy. If it "
+    "is not needed, run `raftfs history delete --as-replicator` on the target"
+)
 
 
 class VersionComparison:
@@ -155,8 +158,12 @@ class VersionComparison:
         return [one for one in copy.versions if one.position not in matched and not one.record.is_current]
 
     def _is_own(self, version: StoredVersion) -> bool:
-        is_old = version.revision <= self._target.progress.own_until
-        return is_old and is_replicated(version.record.path, self._may_have_own)
+        """Return True if the source may never have had a version, so that lacking it is no sign of a deletion."""
+        progress = self._target.progress
+        path = version.record.path
+        if version.contents_revision <= progress.shared_until and not is_replicated(path, progress.unshared):
+            return False
+        return version.revision <= progress.own_until and is_replicated(path, self._may_have_own)
 
     def _report_surplus(self, original: KeyHistory, copy: KeyHistory) -> None:
         reasons = [_OWN if self._is_own(one) else _LOCKED for one in self._find_surplus(original, copy)]

@@ -88,7 +88,7 @@ class VersionReplicator:
         self.omissions = Omissions()
         for site, client in (("source", self._reader.source), ("target", target.client)):
             try:
-                await _read_changes(client)
+                await read_changes(client)
             except (NoSuchRoute, UpgradeUnfinished):
                 reason = f"old versions need data format 6: finish the upgrade of the {site} and its frontends"
             except Forbidden:
@@ -114,11 +114,12 @@ class VersionReplicator:
         with suppress(Pruned):
             async with pinned_revision(source, reached):
                 await copy_all_directory_times(RemoteTree(source, reached), target)
-        cursor = VersionCursor(reached, (await _read_changes(source)).cursor)
+        cursor = VersionCursor(reached, (await read_changes(source)).cursor)
         progress = target.with_uncompared(target.marker.paths)
         if progress.own_turn != target.marker.turn and target.marker.turn > 1:  # an earlier release has swapped roles
             progress.own_until = target.status.newest
             progress.own_turn = target.marker.turn
+            progress.shared_until = 0
         await target.commit(target.copy_marker_with(version_cursor=str(cursor)), progress=progress)
 
     async def catch_up(self, reached: StoreRevision, versioned: Sequence[str]) -> None:
@@ -138,7 +139,7 @@ class VersionReplicator:
         versioned = outermost_paths(versioned)
         changed = _Changed()
         try:
-            feed = await _read_changes(self._reader.source, after=cursor.position, until=str(reached))
+            feed = await read_changes(self._reader.source, after=cursor.position, until=str(reached))
             revision = await self._read_events(cursor.revision, reached, versioned, changed)
         except Pruned:
             log.info("comparing all versions, because the source no longer retains the list of their changes")
@@ -263,5 +264,5 @@ def _is_group_complete(group: Sequence[str]) -> bool:
     return len(group) >= _GROUP_PATHS_MAX and not path_too_long_message(group[-1])  # it has to be a valid cursor
 
 
-async def _read_changes(client: AsyncClient, **query: str) -> VersionChanges:
+async def read_changes(client: AsyncClient, **query: str) -> VersionChanges:
     return await client._fetch_json(Request("GET", "/v1/follow/changes", query=query), VersionChanges)

@@ -108,6 +108,11 @@ class Progress(_Response):
     - ``copies``: the names of the "bindings", "personal-keys" and "shares" that replicators have created.
     - ``own_until``: the standby's revision when its marker got the turn ``own_turn``. Versions up to it are the
       standby's own, such as those of a former source, so that the source may never have had them.
+    - ``shared_until``: after a failback, the last revision that this cluster had replicated to its present source. That
+      has had the versions up to it, except at and below the paths ``unshared``.
+    - ``promoted_with``: on a promoted cluster, a digest of each configuration record as of the promotion, by section
+      and name. A failback uses them to tell which cluster has changed a record.
+    - ``unmerged``: what the last failback to this cluster has brought back or left different.
     """
 
     uncompared: dict[str, str] = Field(default_factory=dict)
@@ -119,6 +124,10 @@ class Progress(_Response):
     copies: dict[str, list[str]] = Field(default_factory=dict)
     own_until: _UInt62 = 0
     own_turn: _UInt62 = 0
+    shared_until: _UInt62 = 0
+    unshared: list[str] = Field(default_factory=list)
+    promoted_with: dict[str, dict[str, str]] = Field(default_factory=dict)
+    unmerged: list[LeftOut] = Field(default_factory=list)
 
 
 class VersionChanges(_Response):

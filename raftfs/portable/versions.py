@@ -117,7 +117,7 @@ class KeyHistory(NamedTuple):
     is_truncated: bool = False
     """True if older entries were not read."""
     superseded: tuple[StoredVersion, ...] = ()
-    """The hidden versions whose ID a newer one has too. A standby writes a version again if it becomes current again."""
+    """The hidden versions whose ID a newer one has too. A standby rewrites a version that becomes current again."""
 
     @property
     def records(self) -> list[VersionRecord]:

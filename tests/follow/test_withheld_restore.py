@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from contextlib import suppress
 
@@ -13,7 +14,7 @@ from raftfs.client import AsyncClient
 from raftfs.follow import promote, read_status, restore_withheld, switch_over
 from raftfs.follow.withheld_restore import JOURNAL
 from raftfs.models.buckets import HistoryPolicy
-from tests.follow.standby_checker import catch_up
+from tests.follow.standby_checker import catch_up, wait_for_status
 from tests.follow.test_version_histories import read_histories
 
 
@@ -168,7 +169,7 @@ async def test_files_under_a_history_policy_are_restored_without_version_ids(sit
 
 @pytest.mark.deep
 @pytest.mark.parametrize("seed", range(8))
-async def test_random_permanent_deletions_are_undone(sites, seed):
+async def test_random_permanent_deletions_are_undone_despite_an_interruption(sites, seed):
     source, target = sites
     rng = random.Random(seed)
     await source.create_bucket("docs", versioning="Enabled")
@@ -189,5 +190,9 @@ async def test_random_permanent_deletions_are_undone(sites, seed):
             await catch_up(sites)
     await catch_up(sites)
     await promote(target)
+    interrupted = asyncio.create_task(restore_withheld(target))
+    await wait_for_status(target, lambda status: not status.withheld.versions)
+    interrupted.cancel()
+    await asyncio.gather(interrupted, return_exceptions=True)
     await restore_withheld(target)
     await assert_restored(target, expected)

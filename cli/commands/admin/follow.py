@@ -238,7 +238,8 @@ def failback(
 ) -> None:
     """Make the old source a standby of the promoted cluster.
 
-    This merges the changes that only the old source has, and then replicates to it.
+    This merges the changes and revocations that only the old source has, and then replicates to it. Whatever comes
+    back although one cluster deleted it is listed as NOT merged.
     """
     options = _Options(rates=rate, jobs=jobs, extras=extras, without=without, once=once, force=force)
     _run("failback", source, _Target(to, to_token, to_ca, to_cert, to_key), options)
@@ -514,10 +515,19 @@ class _SourceAndStandby:
         if action == "failback":
             paths = await following.fail_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
-        status = await self._show_state(marker)
+        status = await (self._show_failback(marker) if action == "failback" else self._show_state(marker))
         if how["once"] and (status.failures or (status.progress and status.progress.missing_versions)):
             raise typer.Exit(exit_codes.FAILURE)
         return None
+
+    async def _show_failback(self, marker: Marker) -> FollowStatus:
+        from raftfs.follow import read_status
+        from raftfs.portable.omissions import Omission
+
+        progress = (await read_status(self.target)).progress
+        unmerged = [] if progress is None else progress.unmerged
+        lines = [f"NOT merged: {Omission(one.what, one.reason, one.count, tuple(one.examples))}" for one in unmerged]
+        return await self._show_state(marker, *lines, unmerged=unmerged)
 
     async def _show_state(self, marker: Marker, *more: str, **fields: object) -> FollowStatus:
         """Like ``_show_standby_state``, with all else that the standby lacks or withholds. Return its status."""

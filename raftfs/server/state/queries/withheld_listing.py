@@ -7,11 +7,10 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs import paths
-from raftfs.buckets import bucket_of
+from raftfs.buckets import bucket_of, names_version
 from raftfs.errors import Pruned
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.kept_versions import KeptRow, supports_kept_versions
-from raftfs.server.state.storage.version_ids import names_version
 from raftfs.server.state.storage.withheld_versions import select_withheld_rows
 
 
