@@ -186,6 +186,8 @@ def _ignores_public_acls(configuration: Configuration) -> bool:
 
 def _is_importable(change: Change, theirs: Configuration, ours: Configuration) -> bool:
     """A cluster rejects a user whose policies mean something else there, and the rejection would delete the user."""
+    if theirs.is_legacy or ours.is_legacy:  # such records lack fields, and would replace complete ones
+        return False
     if change.section != "tokens":
         return True
     their_grants = {one.name: one.grants for one in theirs.access_policies or ()}

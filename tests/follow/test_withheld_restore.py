@@ -131,6 +131,7 @@ async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites):
         await restore_withheld(target, "/dcos")
 
 
+@pytest.mark.deep
 async def test_a_former_source_keeps_the_delete_markers_of_its_own_clients(sites):
     old, new = sites
     await old.create_bucket("docs", versioning="Enabled")
@@ -146,6 +147,7 @@ async def test_a_former_source_keeps_the_delete_markers_of_its_own_clients(sites
     await assert_restored(old, expected)
 
 
+@pytest.mark.deep
 async def test_files_under_a_history_policy_are_restored_without_version_ids(sites):
     source, target = sites
     await source.mkdir("/wiki")
