@@ -178,6 +178,7 @@ READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", 
 
 EXEMPT_CONSTANTS = {
     "access/anonymous_writers": {"_FIRST_TOKEN"},  # never changes
+    "access/policies": {"_FORMAT_6_COLUMNS", "_USERS_CACHED_MAX"},
     "access/sessions": {"_NAME_DIGITS"},  # never changes
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
@@ -186,7 +187,7 @@ EXEMPT_CONSTANTS = {
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
         "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
-    "storage/version_changes": {"_BACKGROUND"},  # never changes
+    "storage/version_changes": {"_BACKGROUND", "_EXPORT_EDITION"},  # the latter is only in the cursors of reads
     "storage/released_chunks": {"UNNEEDED_CHUNKS_MAX"},
     "storage/time_index": {"_MINUTE_MS"},  # never changes
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
