@@ -71,6 +71,7 @@ class FailbackMerge:
         self._common = None if common is None else RemoteTree(promoted, common)
         self._keeps_authors = False
         self._has_format_6 = False
+        self._checked_buckets = set[str]()
 
     async def run(self, roots: Sequence[str]) -> None:
         self._keeps_authors = (await read_status(self._promoted)).identity is not None  # needs format 5
@@ -93,7 +94,9 @@ class FailbackMerge:
                     if new is None:
                         assert old is not None
                         await self._merge_removal(old.path)
-                    elif new.type == "directory":
+                        continue
+                    await self._warn_of_deleted_bucket(new.path)
+                    if new.type == "directory":
                         await self._merge_directory(new, old if self._common else None)
                     else:
                         files.append(EntryDiff(new, old if self._common else None, revision))
@@ -127,6 +130,20 @@ class FailbackMerge:
     async def _current_tree(self) -> RemoteTree:
         return RemoteTree(self._promoted, await self._promoted.revision())
 
+    async def _warn_of_deleted_bucket(self, path: str) -> None:
+        """Unreplicated writes are never dropped, even if that brings back the directory that they were made in."""
+        bucket = buckets.bucket_of(path)
+        if bucket is None or self._common is None or bucket in self._checked_buckets:
+            return
+        self._checked_buckets.add(bucket)
+        if await self._common.entry(bucket) is not None and not await self._promoted.exists(bucket):
+            log.warning(
+                "%s was deleted after the failover, but comes back with only the unreplicated changes of %s: delete it "
+                "again if they are not needed",
+                bucket,
+                self._name,
+            )
+
     async def _make_private(self, entry: TreeEntry) -> None:
         """Revoke public access to an entry, unless the promoted cluster has replaced its data since."""
         present = await (await self._current_tree()).entry(entry.path)
@@ -159,6 +176,8 @@ class FailbackMerge:
 
     async def _merge_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Create the directory and merge its metadata. If both clusters changed a key, the promoted cluster wins."""
+        if old is not None and not await self._promoted.exists(new.path):
+            return  # the promoted cluster has deleted it, and a change of metadata is no reason to bring it back
         before = {} if old is None else old.metadata
         with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):  # its files will be written under another path
             (txn := Transaction()).mkdir(new.path, parents=True, exist_ok=True)
