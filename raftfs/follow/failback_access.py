@@ -12,7 +12,7 @@ from typing import Final
 from blake3 import blake3
 
 from raftfs.client import AsyncClient
-from raftfs.errors import Forbidden, NotFound
+from raftfs.errors import Conflict, Forbidden, InvalidRequest, NotFound
 from raftfs.follow.extras import ACCESS_POLICIES, extra_of
 from raftfs.follow.failback_report import FailbackReport
 from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, Section, TokenRecord
@@ -110,7 +110,7 @@ class AccessMerge:
             if self._is_continuous and _fingerprint(change.old) == base and _is_importable(change, theirs, ours):
                 await self._apply(change._replace(new=_for_promoted_cluster(change)), "changed")
             else:
-                await self._merge_conflict(change, has_base=base is not None)
+                await self._merge_conflict(change, ours, has_base=base is not None)
 
     async def _merge_removal(self, change: Change, base: str | None, *, is_known: bool) -> None:
         is_new = base is None and change.section in self._base  # it was created after the promotion
@@ -128,28 +128,27 @@ class AccessMerge:
         else:
             self._note(change, _ADDED)
 
-    async def _merge_conflict(self, change: Change, *, has_base: bool) -> None:
+    async def _merge_conflict(self, change: Change, ours: Configuration, *, has_base: bool) -> None:
         """Either cluster may have changed the record. A key stays disabled, and a detached policy stays detached."""
         self._note(change, _DIFFERS)
         if change.section != "tokens" or not self._is_continuous:
             return
-        ours: TokenRecord = change.old
-        theirs: TokenRecord = change.new
-        enabled = False if theirs.disabled and not ours.disabled else None
-        policies = None
-        if has_base and ours.policies is not None and not {*ours.policies} <= {*(theirs.policies or ())}:
-            policies = [name for name in ours.policies if name in (theirs.policies or ())]
-        if enabled is None and policies is None:
-            return
+        admin = self._promoted.admin
+        is_user = change.old.policies is not None
         try:
-            if ours.policies is not None:
-                await self._promoted.admin.users.set(ours.name, enabled=enabled, policies=policies)
-            else:
-                await self._promoted.admin.service_accounts.set(ours.name, enabled=enabled)
-        except (Forbidden, NotFound) as error:
+            if change.new.disabled and not change.old.disabled:
+                if is_user:
+                    await admin.users.set(change.key, enabled=False)
+                else:
+                    await admin.service_accounts.set(change.key, enabled=False)
+                self._report.merged("disabled", NOUNS["tokens"], change.label)
+            if is_user and has_base:
+                policies = _stricter_policies(change.old, change.new, ours)
+                if policies != {*change.old.policies}:
+                    await admin.users.set(change.key, policies=sorted(policies))
+                    self._report.merged("restricted", NOUNS["tokens"], change.label)
+        except (Conflict, Forbidden, InvalidRequest, NotFound) as error:
             self._note(change, _NOT_MERGED, error.detail)
-        else:
-            self._report.merged("restricted", NOUNS["tokens"], change.label)
 
     async def _apply(self, change: Change, verb: str) -> None:
         rejections = Omissions()
@@ -184,15 +183,25 @@ def _ignores_public_acls(configuration: Configuration) -> bool:
     return bool((configuration.settings or {}).get("ignore_public_acls"))
 
 
+def _stricter_policies(user: TokenRecord, other: TokenRecord, ours: Configuration) -> set[str]:
+    """Return the policies that a user has on both clusters. Detaching one that denies would widen its access, so the
+    promoted cluster's ``user`` keeps those, and gets the ``other`` cluster's if they allow nothing."""
+    attached = {*(user.policies or ())}
+    attached_there = {*(other.policies or ())}
+    denying = {one.name for one in ours.access_policies or () if one.denials}
+    only_denying = {one.name for one in ours.access_policies or () if one.denials and not one.grants}
+    return (attached & (attached_there | denying)) | (attached_there & only_denying)
+
+
 def _is_importable(change: Change, theirs: Configuration, ours: Configuration) -> bool:
     """A cluster rejects a user whose policies mean something else there, and the rejection would delete the user."""
     if theirs.is_legacy or ours.is_legacy:  # such records lack fields, and would replace complete ones
         return False
     if change.section != "tokens":
         return True
-    their_grants = {one.name: one.grants for one in theirs.access_policies or ()}
-    our_grants = {one.name: one.grants for one in ours.access_policies or ()}
-    return all(their_grants.get(name) == our_grants.get(name) for name in change.new.policies or ())
+    their_policies = {one.name: one for one in theirs.access_policies or ()}
+    our_policies = {one.name: one for one in ours.access_policies or ()}
+    return all(their_policies.get(name) == our_policies.get(name) for name in change.new.policies or ())
 
 
 def _for_promoted_cluster(change: Change) -> object:

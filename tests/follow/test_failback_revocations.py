@@ -10,17 +10,18 @@ from raftfs.follow.target import Standby
 from raftfs.portable.configuration import ACCESS_SECTIONS, records_by_key
 from raftfs.portable.configuration_reader import read_configuration
 from raftfs.portable.omissions import Omissions
-from tests.follow.standby_checker import catch_up, left_out
+from tests.follow.standby_checker import catch_up, left_out, read_tree
 from tests.follow.test_users import READ, SECRET, WRITE
 from tests.follow.test_version_histories import read_histories
+from tests.support.iam_policies import deny, policy
 
 
 async def grant_access(site: AsyncClient, name: str) -> str:
     """Create one of each kind of access, and return the share link."""
     await site.write(f"/{name}/public", b"data", parents=True, public=True)
     await site.token_create(f"{name}-key", ["writer:/team"], s3=True)
-    for policy in ("detached", "narrowed", "deleted"):
-        await site.policy_set(f"{name}-{policy}", WRITE)
+    for kind in ("detached", "narrowed", "deleted"):
+        await site.policy_set(f"{name}-{kind}", WRITE)
     for user in ("deleted", "disabled", "rotated"):
         await site.user_set(f"{name}-{user}", secret=SECRET, policies=[f"{name}-narrowed"])
     await site.user_set(f"{name}-detached", secret=SECRET, policies=[f"{name}-detached", f"{name}-deleted"])
@@ -93,7 +94,8 @@ async def test_changes_on_both_clusters_are_named_and_revive_nothing(clusters, h
     await promote(new)
     if not has_digests:
         await (await Standby.load(new)).save_progress(promoted_with={})
-    await new.user_set("zoe", secret="another secret")
+    await new.policy_set("no-deletes", policy(deny("DeleteObject", "*")))
+    await new.user_set("zoe", secret="another secret", policies=["no-deletes", "readonly", "writeonly"])
     await new.token_revoke("recreated")
     await new.token_create("recreated", ["reader:/team"])
 
@@ -101,7 +103,7 @@ async def test_changes_on_both_clusters_are_named_and_revive_nothing(clusters, h
     for site in (old, new):
         (zoe,) = await site.user_list()
         assert not zoe.enabled
-        assert zoe.policies == (["readonly"] if has_digests else ["readonly", "writeonly"])
+        assert zoe.policies == ["no-deletes", "readonly", *([] if has_digests else ["writeonly"])]
         assert {one.name for one in await site.token_list()} & {"revoked", "recreated"} == {"recreated"}
     assert await unmerged(old) == {("credential", name) for name in ("zoe", "recreated", "unreplicated")}
 
@@ -144,3 +146,19 @@ async def test_deleted_versions_stay_deleted_or_are_named(sites):
     await new.history.delete("/docs/early", revived.revision)
     await catch_up((new, old))
     assert await old.history.show("/docs/early", first["/docs/early"].version_id) is None
+
+
+async def test_a_deleted_bucket_comes_back_only_for_unreplicated_files(sites, caplog):
+    old, new = sites
+    for name in ("tagged", "written"):
+        await old.write(f"/{name}/replicated", b"data", parents=True)
+    await catch_up(sites)
+    await old.set_bucket("tagged", tags={"team": "sales"})
+    await old.write("/written/late", b"only copy")
+    await promote(new)
+    for name in ("tagged", "written"):
+        await new.buckets.delete(name, force=True)
+    await catch_up((new, old), await fail_back(new, old))
+    for site in sites:
+        assert (await read_tree(site)).keys() == {"/", "/written", "/written/late"}
+    assert "/written was deleted after the failover, but comes back" in caplog.text
