@@ -36,8 +36,9 @@ class ListedVersion(NamedTuple):
     tags: dict[str, str]
 
 
-class _Page(NamedTuple):
+class Page(NamedTuple):
     versions: list[ListedVersion]
+    directories: list[str]
     next_cursor: dict[str, str] | None
 
 
@@ -57,15 +58,18 @@ async def list_buckets(source: S3Source) -> dict[str, int]:
         query = {"continuation-token": token}
 
 
-async def list_keys(source: S3Source, bucket: str, *, is_versioned: bool) -> AsyncGenerator[list[ListedVersion], None]:
+async def list_keys(
+    source: S3Source, bucket: str, *, is_versioned: bool, prefix: str = ""
+) -> AsyncGenerator[list[ListedVersion], None]:
     """Yield the versions of each key, oldest first. Raises SourceError."""
     unfinished = list[ListedVersion]()
-    request = asyncio.ensure_future(_read_page(source, bucket, {}, is_versioned))
+    scope = {"prefix": prefix} if prefix else {}
+    request = asyncio.ensure_future(read_page(source, bucket, scope, is_versioned))
     try:
         while True:
             page = await request
             if page.next_cursor is not None:
-                request = asyncio.ensure_future(_read_page(source, bucket, page.next_cursor, is_versioned))
+                request = asyncio.ensure_future(read_page(source, bucket, scope | page.next_cursor, is_versioned))
             for version in page.versions:
                 if unfinished and unfinished[0].key != version.key:
                     yield _oldest_first(unfinished)
@@ -93,8 +97,8 @@ def _oldest_first(listed: list[ListedVersion]) -> list[ListedVersion]:
     return newest_first[::-1]
 
 
-async def _read_page(source: S3Source, bucket: str, cursor: Mapping[str, str], is_versioned: bool) -> _Page:
-    query = {"encoding-type": "url", **cursor}
+async def read_page(source: S3Source, bucket: str, parameters: Mapping[str, str], is_versioned: bool) -> Page:
+    query = {"encoding-type": "url", **parameters}
     query |= {"versions": ""} if is_versioned else {"list-type": "2"}
     root = "ListVersionsResult" if is_versioned else "ListBucketResult"
     document = None
@@ -113,15 +117,18 @@ async def _read_page(source: S3Source, bucket: str, cursor: Mapping[str, str], i
         if element.tag in ("Version", "DeleteMarker", "Contents")
     ]
     versions.sort(key=lambda version: version.key)
+    directories = [_required(element, "Prefix") for element in document.iterfind("CommonPrefixes")]
+    if is_encoded:
+        directories = list(map(unquote_plus, directories))
     if _required(document, "IsTruncated") != "true":
-        return _Page(versions, None)
+        return Page(versions, directories, None)
     next_cursor = {}
     for parameter, name in (_VERSION_CURSOR if is_versioned else _OBJECT_CURSOR).items():
         if value := document.findtext(name):
             next_cursor[parameter] = unquote_plus(value) if is_encoded and parameter == "key-marker" else value
-    if not next_cursor or next_cursor == cursor:
+    if next_cursor.items() <= parameters.items():
         raise malformed_response("the listing is truncated, but does not advance")
-    return _Page(versions, next_cursor)
+    return Page(versions, directories, next_cursor)
 
 
 def _parse_version(element: ElementTree.Element, *, is_encoded: bool, is_versioned: bool) -> ListedVersion:

@@ -153,8 +153,7 @@ class ObjectReader:
             metadata = attributes.metadata_from_headers(headers)
             metadata |= _tags_as_metadata(await self._read_tags(version, headers, method))
             if not version.key.endswith("/") and version.etag:
-                metadata |= attributes.checksums_to_metadata(_parse_checksums(version.etag, headers), version.size)
-                metadata |= await self._read_parts(version)
+                metadata |= await self._read_checksums_and_parts(version, headers)
             record = replace(
                 partial,
                 content_type=_content_type(headers),
@@ -176,7 +175,22 @@ class ObjectReader:
         response = await self._request("GET", version.key, version.id, {"tagging": ""})
         return parse_tagging(xml.parse(response.body, "Tagging", SCHEMAS["Tagging"]))
 
-    async def _read_parts(self, version: ListedVersion) -> dict[str, str]:
+    async def _read_checksums_and_parts(self, version: ListedVersion, headers: Headers) -> dict[str, str]:
+        sums = _parse_checksums(version.etag, headers)
+        # Garage returns a checksum of the parts' checksums, even for one part, in the form of a checksum of the data.
+        # Clients that compare it with the data would reject the object.
+        is_ambiguous = (
+            _MULTIPART_PATTERN.fullmatch(version.etag) is not None
+            and sums.checksum_type == "FULL_OBJECT"
+            and "x-amz-checksum-type" not in headers
+            and not self._run.source.is_minio
+        )
+        if is_ambiguous:
+            sums = Checksums(version.etag)
+        parts = await self._read_parts(version, with_checksums=not is_ambiguous)
+        return attributes.checksums_to_metadata(sums, version.size) | parts
+
+    async def _read_parts(self, version: ListedVersion, *, with_checksums: bool) -> dict[str, str]:
         """Return the metadata that lets clients request single parts, if the source reveals their sizes."""
         match = _MULTIPART_PATTERN.fullmatch(version.etag)
         if match is None:
@@ -191,7 +205,7 @@ class ObjectReader:
                     return {}
                 raise
             size = int(response.headers.get("Content-Length", "0"))
-            parts.append((size, _parse_checksums("", response.headers)))
+            parts.append((size, _parse_checksums("", response.headers) if with_checksums else Checksums("")))
         if sum(size for size, _ in parts) != version.size:
             return {}
         metadata = attributes.parts_to_metadata(parts, "")
@@ -225,7 +239,7 @@ class ObjectReader:
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> SourceResponse:
-        parameters = {**(query or {}), **_version_query(version_id)}
+        parameters = {**(query or {}), **version_query(version_id)}
         async with self._requests:
             return await self._run.source.request(method, f"{self._bucket.path}/{key}", parameters, headers)
 
@@ -246,7 +260,7 @@ class _ObjectBody(SeekableBody):
             self._md5 = None
             self._read_until = start
         version = self._version
-        pieces = self._run.source.stream(self._path, _version_query(version.id), version.etag, self.size, start)
+        pieces = self._run.source.stream(self._path, version_query(version.id), version.etag, self.size, start)
         with _translating_errors():
             async with aclosing(pieces):
                 async for piece in pieces:
@@ -270,7 +284,7 @@ def active_lock(lock: VersionLock | None) -> VersionLock | None:
     return VersionLock(legal_hold=True) if lock.legal_hold else None
 
 
-def _version_query(version_id: str | None) -> dict[str, str]:
+def version_query(version_id: str | None) -> dict[str, str]:
     return {} if version_id is None else {"versionId": version_id}
 
 

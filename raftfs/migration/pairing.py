@@ -7,8 +7,10 @@ from contextlib import aclosing
 from typing import NamedTuple
 
 from raftfs import errors, limits, paths
+from raftfs.migration.hidden_keys import add_hidden_keys
 from raftfs.migration.listing import ListedVersion, list_keys
 from raftfs.migration.report import ImportRun
+from raftfs.migration.seaweedfs_listing import SeaweedfsListing
 from raftfs.migration.settings import SourceBucket
 from raftfs.portable.version_export import export_versions, read_histories
 from raftfs.portable.versions import KeyHistory
@@ -27,6 +29,7 @@ async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyP
     client = run.target
     root_length = len(bucket.path) + 1
     highest_path = ""
+    overdue = set[str]()  # the cluster's paths that the source may still list
     async with (
         aclosing(_list_representable_keys(run, bucket)) as keys,
         aclosing(export_versions(client, bucket.path, all_files=True)) as histories,
@@ -39,6 +42,7 @@ async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyP
                 yield KeyPair(key, listed, KeyHistory(path[:-1], []))
                 continue
             if path <= highest_path:  # not every store sorts by bytes
+                overdue.discard(path)
                 yield KeyPair(key, listed, (await read_histories(client, [path]))[path])
                 continue
             highest_path = path
@@ -46,6 +50,8 @@ async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyP
             while history is not None and history.path <= path:
                 if history.path == path:
                     present = history
+                elif run.source.is_seaweedfs and _is_later_in_tree(history.path, path):
+                    overdue.add(history.path)
                 else:
                     yield KeyPair(history.path[root_length:], [], history)
                 history = await anext(histories, None)
@@ -53,11 +59,25 @@ async def pair_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[KeyP
         while history is not None:
             yield KeyPair(history.path[root_length:], [], history)
             history = await anext(histories, None)
+    for path in sorted(overdue):
+        yield KeyPair(path[root_length:], [], (await read_histories(client, [path]))[path])
+
+
+def _is_later_in_tree(path: str, listed_path: str) -> bool:
+    """Return True if SeaweedFS lists a path after one that follows it in byte order, such as a-1 after a/1."""
+    return path.split("/") > listed_path.split("/")
+
+
+def _list_all_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
+    if run.source.is_seaweedfs and bucket.is_versioned:
+        return SeaweedfsListing(run.source, bucket.name).list_keys()
+    keys = list_keys(run.source, bucket.name, is_versioned=bucket.is_versioned)
+    return add_hidden_keys(run, bucket, keys) if run.minio_drives else keys
 
 
 async def _list_representable_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
     files = list[str]()  # the existing keys with which the current key begins
-    async with aclosing(list_keys(run.source, bucket.name, is_versioned=bucket.is_versioned)) as keys:
+    async with aclosing(_list_all_keys(run, bucket)) as keys:
         async for listed in keys:
             run.report.listed += len(listed)
             latest = listed[-1]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from raftfs.client import AsyncClient
@@ -19,7 +20,7 @@ CHANGED_IN_TARGET: Final = "another client has changed it in raftfs; --overwrite
 DELETED_AT_SOURCE: Final = "it was deleted at the source; --delete deletes it in raftfs too"
 ONLY_IN_TARGET: Final = "another client has written it to raftfs, and the source does not have it"
 NOT_IN_SOURCE: Final = "raftfs has it, but the source does not list it"
-NOT_LISTED: Final = "the source has it, but does not list it, as MinIO does with a key below another key"
+NOT_LISTED: Final = "the source has it, but does not list it; MinIO needs --minio-drive for a key below another key"
 MISSING_IN_TARGET: Final = "it is missing in raftfs"
 
 
@@ -69,6 +70,7 @@ class ImportRun:
     deletes: bool
     overwrites: bool
     skipped: frozenset[str]
+    minio_drives: tuple[Path, ...]
     jobs: int
     report: ImportReport
     on_difference: Callable[[Difference], object] | None

@@ -7,7 +7,6 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from difflib import get_close_matches
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -29,8 +28,8 @@ from raftfs.models.buckets import is_bucket_name
 from raftfs.portable.version_export import read_histories
 
 _HIDDEN_KEYS_NOTE: Final = (
-    "MinIO does not list a key such as photo/thumb while the key photo exists, so such keys were neither copied nor "
-    "compared. Only its drives reveal them: pass --minio-drive on a MinIO server."
+    "MinIO does not list a key such as photo/thumb while the key photo exists or has a delete marker, so such keys "
+    "were neither copied nor compared. Only its drives reveal them: pass --minio-drive on a MinIO server."
 )
 _CORS_NOTE: Final = "MinIO allows all CORS origins by default, and raftfs none: set them if browsers use the buckets."
 _RULES_NOTE: Final = "Imported lifecycle rules are paused. After the cutover, run `raftfs lifecycle resume`."
@@ -62,7 +61,7 @@ async def import_buckets(
     - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
     - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``. "BUCKET:SETTING" applies to one bucket,
       and "users" skips access policies, users and service accounts.
-    - ``minio_drives``: directories of MinIO's drives, in which to search for the keys that it does not list.
+    - ``minio_drives``: one drive of each of MinIO's erasure sets, to include the keys that it does not list.
     - ``jobs``: the number of concurrent requests to the source.
     - ``on_difference``: called with each difference; the result has only their numbers and some examples.
     - ``progress``: called with the report about once a second.
@@ -79,12 +78,13 @@ async def import_buckets(
         mode = "dry-run"
     elif verify:
         mode = "verify"
-    run = ImportRun(source, client, mode, delete, overwrite, frozenset(skip), jobs, ImportReport(), on_difference)
+    drives = tuple(map(Path, minio_drives))
+    report = ImportReport()
+    run = ImportRun(source, client, mode, delete, overwrite, frozenset(skip), drives, jobs, report, on_difference)
     selected = await _select_buckets(source, buckets)
     _check_skipped(skip, selected)
     if skip:
         run.add_note(f"These settings were neither imported nor compared: {', '.join(sorted(run.skipped))}.")
-    drives = list(map(Path, minio_drives))
     for name in selected:
         for drive in drives:
             hidden_keys.check_drive(drive, name)
@@ -94,7 +94,6 @@ async def import_buckets(
             run.report.bucket = name
             run.report.buckets += 1
             await _import_bucket(run, name, created_ms)
-            await _report_hidden_keys(run, name, drives)
     run.report.bucket = ""
     if not buckets:
         await _finish_whole_source(run, selected)
@@ -209,15 +208,6 @@ async def _process_concurrently(
                 group.create_task(work())
     except ExceptionGroup as failures:
         raise failures.exceptions[0] from None
-
-
-async def _report_hidden_keys(run: ImportRun, bucket: str, drives: Sequence[Path]) -> None:
-    reason = "MinIO does not list it, because another key is one of its parent directories; rename either of them"
-    for drive in drives:
-        keys = hidden_keys.find_hidden_keys(drive, bucket)
-        while found := await asyncio.to_thread(list[str], islice(keys, limits.S3_KEYS_MAX)):
-            for key in found:
-                run.add_difference("key", f"{bucket}/{key}", reason)
 
 
 @contextmanager

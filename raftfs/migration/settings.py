@@ -140,7 +140,7 @@ class _SettingsReader:
         try:
             body = (await self._run.source.request("GET", self.bucket.path, {subresource: ""})).body
         except SourceError as error:
-            if error.is_not_implemented or (error.status == 404 and error.code not in ("", "NoSuchBucket")):
+            if error.is_not_implemented or _means_not_configured(error, subresource):
                 return None
             raise
         is_ignored = b"<ListBucketResult" in body[:200]  # some stores ignore parameters that they do not know
@@ -303,7 +303,9 @@ class _SettingsReader:
             return None
         document = await self._fetch_document("ownershipControls", "OwnershipControls")
         rule = None if document is None else document.find("Rule")
-        ownership = None if rule is None else rule.stripped_text("ObjectOwnership")
+        if rule is None:
+            return None
+        ownership = rule.stripped_text("ObjectOwnership") or None  # SeaweedFS sends an empty one if it is not set
         BucketSettings.model_validate({"ownership": ownership})
         return ownership
 
@@ -340,6 +342,15 @@ class _SettingsReader:
             element, reason = _UNSUPPORTED[name]
             if any(element in (None, child.name) for child in document.children):
                 self._report(name, reason)
+
+
+def _means_not_configured(error: SourceError, subresource: str) -> bool:
+    if error.status == 204:  # Garage
+        return True
+    if error.status != 404 or error.code == "NoSuchBucket":
+        return False
+    # Garage sends no error code for these two. For any other, that may be a proxy which hides a restriction.
+    return bool(error.code) or subresource in ("cors", "lifecycle")
 
 
 def _as_document(root: str, child: ElementTree.Element) -> xml.Element:

@@ -125,6 +125,7 @@ class S3Source:
         self._failures_in_a_row = 0
         self.is_minio = False
         """Whether a response has named MinIO as its server."""
+        self.is_seaweedfs = False
 
     async def __aenter__(self) -> Self:
         connector = NodeConnector(ssl=self._tls or True, limit=0)
@@ -188,7 +189,9 @@ class S3Source:
             method, url, headers=signed, allow_redirects=False, timeout=self._timeout
         )
         self._has_responded = True
-        self.is_minio = self.is_minio or response.headers.get("Server", "").startswith("MinIO")
+        server = response.headers.get("Server", "")
+        self.is_minio |= server.startswith("MinIO")
+        self.is_seaweedfs |= server.startswith("SeaweedFS")
         if response.status in (200, 206):
             self._failures_in_a_row = 0
             return response

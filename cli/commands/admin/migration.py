@@ -49,7 +49,7 @@ MinioDrives = Annotated[
     typer.Option(
         "--minio-drive",
         metavar="DIR",
-        help="Search this drive of MinIO for keys that it does not list. Repeatable.",
+        help="Include the keys on this drive of MinIO that it does not list. Repeatable.",
         show_default=False,
     ),
 ]

@@ -1,9 +1,10 @@
-"""Starts S3 servers on loopback, each with the root key ``KEY``."""
+"""Starts S3 servers on loopback, with the root key ``KEY``."""
 
 from __future__ import annotations
 
 import json
 import os
+import secrets
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -11,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import boto3
+import tomli_w
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -46,6 +48,44 @@ def seaweedfs(directory: Path, port: int) -> list[str | Path]:
     ]  # fmt: skip
 
 
+def garage(directory: Path, port: int) -> list[str | Path]:
+    """Garage chooses its keys itself, so it does not have ``KEY``."""
+    (rpc_port,) = free_ports(1)
+    settings = {
+        "metadata_dir": str(directory / "meta"),
+        "data_dir": str(directory / "data"),
+        "replication_factor": 1,
+        "rpc_bind_addr": f"127.0.0.1:{rpc_port}",
+        "rpc_public_addr": f"127.0.0.1:{rpc_port}",
+        "rpc_secret": secrets.token_hex(32),
+        "s3_api": {"s3_region": "garage", "api_bind_addr": f"127.0.0.1:{port}"},
+    }
+    (directory / "garage.toml").write_text(tomli_w.dumps(settings))
+    return [*_garage_command(directory), "server"]
+
+
+def _garage_command(directory: Path) -> list[str | Path]:
+    return [CLIENTS_DIR / "garage/bin/garage", "--config", directory / "garage.toml"]
+
+
+def _set_up_garage(directory: Path) -> dict[str, str]:
+    """Give the node its role, and create a key. Return the arguments for ``boto3.client`` that differ."""
+
+    def run(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([*_garage_command(directory), *arguments], capture_output=True, text=True, check=check)
+
+    wait_until("garage to start", lambda: run("status", check=False).returncode == 0, timeout_s=180)
+    node = run("node", "id", "--quiet").stdout.partition("@")[0]
+    run("layout", "assign", "--zone", "test", "--capacity", "1G", node)
+    run("layout", "apply", "--version", "1")
+    key = json.loads(run("json-api", "CreateKey", json.dumps({"allow": {"createBucket": True}})).stdout)
+    return {
+        "region_name": "garage",
+        "aws_access_key_id": key["accessKeyId"],
+        "aws_secret_access_key": key["secretAccessKey"],
+    }
+
+
 def raftfs(directory: Path, port: int) -> list[str | Path]:
     http, peer = free_ports(2)
     return [
@@ -72,7 +112,6 @@ def running(
         "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
         "aws_secret_access_key": secret,
     }  # fmt: skip
-    s3 = boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options)
 
     def is_serving() -> bool:
         assert process.poll() is None, (directory / "log").read_text()
@@ -87,6 +126,9 @@ def running(
         subprocess.Popen(command, env=environment, cwd=directory, stdout=log, stderr=log) as process,
     ):
         try:
+            if server is garage:
+                options |= _set_up_garage(directory)
+            s3 = boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options)
             wait_until(f"{server.__name__} to start", is_serving, timeout_s=180)
             yield options
         finally:

@@ -7,7 +7,9 @@ import base64
 import gzip
 import hashlib
 import json
+import os
 import random
+import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -247,10 +249,75 @@ def test_keys_that_minio_hides(migration: Migration, minio: Minio) -> None:
     assert any("--minio-drive" in note for note in report.notes)
 
     migration.run(dry_run=True, minio_drives=[minio.drive])
-    hidden = {name for name, reason in migration.differences.items() if "MinIO does not list it" in reason}
+    hidden = {name.partition("?")[0] for name, reason in migration.differences.items() if "rename either" in reason}
     assert hidden == {"early/thumb", "photo/thumb", "photo/small/1"}
     with pytest.raises(errors.ConfigError, match="not a drive of MinIO"):
         migration.run(dry_run=True, minio_drives=[minio.drive.parent])
+
+
+def test_keys_below_a_deleted_key(migration: Migration, minio: Minio) -> None:
+    drives = {"minio_drives": [minio.drive, minio.drive]}
+    migration.create()
+    versions = {b"null": {**migration.put("t/a", b"null"), "VersionId": "null"}}
+    migration.old.put_bucket_versioning(Bucket=migration.bucket, VersioningConfiguration={"Status": "Enabled"})
+    for key in ("t", "t-1", "t/a", "t/a-1", "t/b", "t/b/deep", "t/gone", "t/ä +", "u"):
+        versions[key.encode()] = migration.put(key, key.encode(), Tagging="a=b")
+    migration.put("t/folder/", b"")
+    markers = [migration.delete(key)["VersionId"] for key in ("t", "t/b", "t/gone")]
+    migration.run()
+    assert migration.keys_in_raftfs() == ["t-1", "u"]
+
+    for options in ({"dry_run": True}, {}, {"verify": True}):
+        migration.run(**options, **drives)
+        assert migration.differences == {}
+    assert changes(migration.run(delete=True, **drives)) == (0, 0, 0)
+    assert changes(migration.run(delete=True)) == (0, 0, 0)
+    assert set(migration.differences.values()) == {NOT_LISTED}
+    assert migration.keys_in_raftfs() == ["t-1", "t/a", "t/a-1", "t/b/deep", "t/folder/", "t/ä +", "u"]
+    listed = migration.new.list_object_versions(Bucket=migration.bucket)
+    assert [marker["VersionId"] for marker in listed["DeleteMarkers"]] == markers
+
+    migration.old.delete_object(**versions.pop(b"t/a-1"))
+    migration.run(delete=True, **drives)
+    assert (migration.differences, "t/a-1" in migration.keys_in_raftfs()) == ({}, False)
+    for data, version in versions.items():
+        old, new = (s3.get_object(**version) for s3 in (migration.old, migration.new))
+        assert new["Body"].read() == old["Body"].read() == data
+        assert all(new.get(field) == old.get(field) for field in ("ETag", "LastModified", "TagCount"))
+
+
+def test_key_that_becomes_a_directory_between_runs(migration: Migration, minio: Minio) -> None:
+    migration.create(versioning=True)
+    versions = [migration.put("t")]
+    migration.run()
+    migration.delete("t")
+    versions.append(migration.put("t/a"))
+    for options in ({}, {"verify": True}):
+        migration.run(minio_drives=[minio.drive], **options)
+        assert migration.differences == {}
+    assert [migration.new.get_object(**version)["Body"].read() for version in versions] == [b"data", b"data"]
+
+
+def test_outdated_or_damaged_drive(migration: Migration, minio: Minio, tmp_path: Path) -> None:
+    migration.create(versioning=True)
+    for key in ("t", "t/damaged", "t/deleted", "t/replaced"):
+        migration.put(key)
+    erased = migration.put("t/erased")
+    migration.delete("t")
+    (tmp_path / ".minio.sys").mkdir()
+    copy = shutil.copytree(minio.drive / migration.bucket, tmp_path / migration.bucket)
+    os.truncate(copy / "t/damaged/xl.meta", 30)
+    migration.delete("t/deleted")
+    migration.old.delete_object(**erased)
+    latest = migration.put("t/replaced", b"latest")
+
+    migration.run(minio_drives=[tmp_path])
+    assert migration.differences.keys() == {"t/damaged", "t/deleted", "t/replaced"}
+    assert migration.keys_in_raftfs() == []
+    migration.run(minio_drives=[tmp_path, minio.drive])
+    assert migration.differences.keys() == {"t/damaged"}
+    assert migration.keys_in_raftfs() == ["t/replaced"]
+    assert migration.new.get_object(**latest)["Body"].read() == b"latest"
 
 
 # Repeated runs
