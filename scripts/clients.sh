@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients; with --deep,
-# also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
+# Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients.
+# If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
 # identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
 # programs that tests/kubernetes needs. With --python, install the newest Python, for scripts/conda_smoke.sh.
@@ -72,6 +72,5 @@ if [ "${1:-}" = --bench ]; then
 fi
 javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3 minio@8
 conda mc minio-client
-if [ "${1:-}" = --deep ]; then
-    conda seaweedfs seaweedfs
-fi
+conda seaweedfs seaweedfs
+conda garage garage

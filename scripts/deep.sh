@@ -39,7 +39,7 @@ sites() { # two sites under the nemesis, and replicators that are broken on purp
     "$bin/python" -m tests.follow.nemesis && "$bin/python" -m pytest -m deep tests/follow/test_nemesis.py
 }
 
-providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests/system/s3_clients; } # replication to SeaweedFS
+providers() { scripts/clients.sh && "$bin/python" -m pytest -m deep tests/system/s3_clients; } # SeaweedFS and Garage
 
 recovery() { # backups, standbys and imports that are killed or run out of space
     [ -c /dev/fuse ] || modprobe fuse
