@@ -1,4 +1,4 @@
-"""``mc admin info`` and ``mc quota``."""
+"""``mc admin info``, ``mc quota``, and the usage that ``mc stat`` shows for a bucket."""
 
 from __future__ import annotations
 
@@ -47,6 +47,19 @@ def _server_json(status: ClusterStatus, member: Member) -> dict[str, Any]:
     if status.node is not None and status.node.id == member.id:  # a node knows only its own release
         fields["version"] = f"raftfs {status.node.version}"
     return fields
+
+
+async def describe_usage(call: AdminCall) -> Response:
+    """mc ignores an error here, and then reports every bucket as empty."""
+    buckets = await call.store.buckets.list()
+    by_bucket = {bucket.name: {"size": bucket.quota.bytes, "objectsCount": bucket.quota.files} for bucket in buckets}
+    usage = {
+        "bucketsCount": len(buckets),
+        "objectsCount": sum(bucket.quota.files for bucket in buckets),
+        "objectsTotalSize": sum(bucket.quota.bytes for bucket in buckets),
+        "bucketsUsageInfo": by_bucket,
+    }
+    return json_response(usage)
 
 
 async def get_quota(call: AdminCall) -> Response:

@@ -30,6 +30,7 @@ class _Route(NamedTuple):
 
 _ROUTES: Final = {
     "GET info": _Route(cluster.describe_cluster),
+    "GET datausageinfo": _Route(cluster.describe_usage),
     "GET get-bucket-quota": _Route(cluster.get_quota),
     "PUT set-bucket-quota": _Route(cluster.set_quota),
     "PUT add-user": _Route(users.add_user),

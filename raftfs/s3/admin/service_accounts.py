@@ -90,8 +90,10 @@ async def update_account(call: AdminCall) -> Response:
 
 
 async def remove_account(call: AdminCall) -> Response:
-    with missing_as(_NO_SUCH_ACCOUNT):
+    try:
         await call.store.admin.service_accounts.delete(call.parameter("accessKey"))
+    except errors.NotFound:  # MinIO's text is shorter here than for other requests
+        raise AdminError(404, _NO_SUCH_ACCOUNT, "The specified service account is not found") from None
     return Response(status=204)
 
 

@@ -106,17 +106,19 @@ async def list_versions(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None,
         "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
-        IN_SEQUENCE: RawXml("".join(_version_xml(one, encoder, grants) for one in page.versions)),
+        IN_SEQUENCE: RawXml("".join(_version_xml(call, one, encoder, grants) for one in page.versions)),
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
     })  # fmt: skip
 
 
-def _version_xml(version: _ListedVersion, encoder: KeyEncoder, grants: list[Grant]) -> str:
+def _version_xml(call: S3Call, version: _ListedVersion, encoder: KeyEncoder, grants: list[Grant]) -> str:
     """Return a Version or DeleteMarker element. Clients such as mc infer the order of events from their sequence."""
     key = encoder.encode(version.key)
     identity: dict[str, Value] = {"VersionId": version.id, "IsLatest": version.is_latest}
     if version.entry is None:
         marker = {"Key": key, **identity, "LastModified": time_from_ms(version.removed_ms), "Owner": OWNER_ELEMENT}
+        if call.request.is_from_minio_client:  # without it, the columns of `mc ls --versions` shift
+            marker["StorageClass"] = "STANDARD"
         return render_children({"DeleteMarker": marker})
     content = object_listing_xml(escape(key), version.entry, True) + render_children(identity)
     if grants and (version.is_latest or permissions.allows(grants, "get-versions", version.entry.path)):

@@ -33,6 +33,8 @@ def test_set_up_script(run: Shell, fs: Client) -> None:
     assert query(run, "admin user info r mc-alice")["policyName"] == "mc-app"
     add_alias(run, "worker", "mc-worker", "worker-secret")
     run("mc cp source/a worker/$BUCKET/a")
+    usage = query(run, "stat r/$BUCKET")["Usage"]
+    assert (usage["objectsCount"], usage["size"]) == (1, 1)
     assert "admin:/" in failure(run, "admin user list worker")
     assert "raftfs has no groups" in failure(run, "admin group add r team mc-alice")
 
