@@ -42,6 +42,7 @@ OTHER_STATEMENT = allow("PutObject", "canary-grant/*")
 
 RETAIN_UNTIL = datetime.now(UTC) + timedelta(days=400)
 ATTRIBUTES = {"x-amz-meta-note": "canary-metadata", "x-amz-tagging": "note=canary-tag"}
+OTHER_ATTRIBUTES = {"x-amz-meta-note": "canary-note", "x-amz-tagging": "note=canary-label"}
 RETENTION = {
     "x-amz-object-lock-mode": "COMPLIANCE",
     "x-amz-object-lock-retain-until-date": f"{RETAIN_UNTIL:%Y-%m-%dT%H:%M:%SZ}",
@@ -55,14 +56,11 @@ SETTINGS = {
     ),
     "policy": policy({**allow("GetObject", "app/canary-public/*"), "Principal": {"AWS": ["*"]}}),
 }
-CANARIES = re.compile(rf"canary-[a-z]+|compliance|legal hold|{RETAIN_UNTIL:%Y-%m-%d}", re.IGNORECASE)
+CANARIES = re.compile(rf"canary-[a-z]+|compliance|legal[ -]hold|{RETAIN_UNTIL:%Y-%m-%d}", re.IGNORECASE)
 TRANSPORT_HEADERS = {"connection", "content-length", "content-type", "transfer-encoding", "vary", "accept-ranges"}
 KNOWN_DIFFERENCES = {
     # Keys are paths, so a key cannot be written below another one. The manual says that "put" reveals names.
     ("PutObject, below", "existence"),
-    # MinIO's 304 has fewer headers than its 200, which the same key can get.
-    ("GetObject, unmodified", "canary canary-metadata"),
-    ("GetObject, unmodified", "canary canary-rule"),
     # MinIO takes this prefix for a whole key. It shows the same key all uploads if the prefix is empty.
     ("GET ?uploads&prefix=out%2F", "canary canary-upload"),
 }
@@ -93,7 +91,7 @@ def facts_of(key: Key, request: Request) -> Facts:
     if body.startswith("<") and response.status < 300:
         facts |= {f"element {each.tag.rpartition('}')[2]}" for each in ElementTree.fromstring(body).iter()}
     canaries = set(CANARIES.findall(f"{response.headers} {body}")) - set(CANARIES.findall(repr(request)))
-    return frozenset(facts | {f"canary {canary.lower()}" for canary in canaries})
+    return frozenset(facts | {f"canary {canary.lower().replace(' ', '-')}" for canary in canaries})
 
 
 class Store:
@@ -107,9 +105,9 @@ class Store:
             root.must("PUT", f"/app?{subresource}", document)
         self._objects = ObjectRequests(root, "app", "in/", **ATTRIBUTES, **RETENTION, **HOLD)
         for key in ("in-canary-sibling", "out/file", "out/canary-name", "in/directory/canary-child", "in/plain"):
-            self._put(key, "canary-content", **ATTRIBUTES)
+            self._put(key, "canary-content", **OTHER_ATTRIBUTES)
         for key in ("in/deleted", "out/deleted", "in/canary-deleted"):
-            self._put(key, "canary-old", **ATTRIBUTES)
+            self._put(key, "canary-old", **OTHER_ATTRIBUTES)
             root.must("DELETE", f"/app/{key}")
         self._retained = self._put("in/retained", "data", **RETENTION)
         self._held = self._put("in/held", "data", **HOLD)
@@ -206,9 +204,11 @@ def find_leaks(minio: Store, raftfs: Store, document: str) -> set[tuple[str, str
     """Return the requests and facts that raftfs shows to a key with this policy, and MinIO does not."""
     on_minio = minio.observe(minio.root.assume_role(document))
     on_raftfs = raftfs.observe(raftfs.root.assume_role(document))
+    # What the key can read with the object is no secret in an error or a 304.
+    readable = {fact for fact in on_minio["GetObject"].facts if fact.startswith("canary")}
     leaks = set()
     for name, seen in on_raftfs.items():
-        for fact in seen.facts - on_minio[name].facts:
+        for fact in seen.facts - on_minio[name].facts - readable:
             # What MinIO does not even show to root is a difference of the protocol, unless it has stored data.
             if fact.startswith("canary") or fact in minio.seen_by_root[name].facts:
                 leaks.add((name, fact))
