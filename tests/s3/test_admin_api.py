@@ -132,7 +132,11 @@ def test_requests_of_terraforms_provider_manage_a_service_account(endpoint: Endp
     assert inherited
 
     accounts.set("terraform", policy=policy(allow("GetObject", "team/*")))
-    for mistake in ('{"Version": "2012-10-17", "Statement": []}', '{"Statements": [{"Effect": "Allow"}]}'):
+    for mistake in (
+        '{"Version": "2012-10-17", "Statement": []}',
+        '{"Statement": []}',
+        '{"Statements": [{"Effect": "Allow"}]}',
+    ):
         file.write_text(mistake)
         with suppress(MinioAdminException):
             admin.update_service_account(access_key="terraform", policy_file=str(file))

@@ -44,10 +44,10 @@ class _AccountChanges(msgspec.Struct, rename="camel"):
 
 class _EmptyPolicy(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """Go's zero value of a policy, which Terraform's provider sends for an account without one. A document with a
-    version or a misspelled field is not empty: its author meant to restrict the account."""
+    version, a list of no statements or a misspelled field is not that: it is meant to restrict the account."""
 
     version: Literal[""] = ""
-    statement: tuple[()] | None = None
+    statement: None = None
 
 
 async def add_account(call: AdminCall) -> Response:
