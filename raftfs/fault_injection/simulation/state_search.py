@@ -151,7 +151,7 @@ class StateSearch:
             if stored.ended_ms is None:  # the others end with their buckets
                 self._apply(c.SetHistoryPolicy(stored.path, None))
         self._apply(c.UploadExpire())
-        self._wait(10 * _HOUR_MS)
+        self._wait(limits.KEPT_LOCK_RECHECK_MS)  # a kept version that was locked when it was due is examined again
         while self.reader.is_prune_due(self._now_ms) and self._apply(c.Prune()).pruned:
             pass
         self._require_empty("snapshot", "content", "content_appended", "content_share", "chunk")

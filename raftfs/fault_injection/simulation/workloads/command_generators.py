@@ -511,6 +511,13 @@ def _token_create(s: CommandSource) -> c.TokenCreate:
     )  # fmt: skip
 
 
+def _create_and_rotate_token(s: CommandSource) -> Script:
+    command = _token_create(s)
+    yield command
+    if s.often():
+        yield replace(command, digest=s.rng.randbytes(32), replace=True, is_rotation=True)
+
+
 def _set_binding(s: CommandSource) -> c.SetBinding:
     binding = c.SetBinding(s.name(), "provider", "groups", s.name(), [c.Grant(*s.pick(*_GRANTS))], s.often())
     if s.is_new_option_set():
@@ -724,7 +731,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SwitchFormat: _switch_format,
     c.SetQuota: lambda s: c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)),
     c.SetPlacement: _set_placement,
-    c.TokenCreate: _token_create,
+    c.TokenCreate: _create_and_rotate_token,
     c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often(), s.pick(False, True)),
     c.CreateDependentKey: _create_dependent_key,
     c.SetAccessPolicy: lambda s: c.SetAccessPolicy(_access_policy(s)),
