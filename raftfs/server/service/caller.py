@@ -89,5 +89,6 @@ class Caller(msgspec.Struct):
 
 
 def _expands_to(grant: Grant, path: str) -> bool:
-    is_sibling = paths.split(path)[0] == paths.split(grant.prefix)[0]
-    return is_sibling and permissions.applies_to(grant, path)
+    if not (permissions.has_wildcard(grant) and permissions.applies_to(grant, path)):
+        return False
+    return paths.split(path)[0] == paths.split(grant.prefix)[0]
