@@ -230,8 +230,9 @@ async def _list_version_page(
 
 def _already_listed(remaining: list[KeyHistoryEntry]) -> tuple[int, ...]:
     """Return the ids of the versions among a key's ``remaining`` entries that a newer, listed entry hides."""
-    numbered = [one for one in remaining if one.entry is not None and not one.is_null]
-    hidden = {one.origin_revision for one in numbered} - {one.origin_revision for one in numbered if one.id}
+    versions = [one for one in remaining if one.entry is not None]
+    still_to_list = {one.origin_revision for one in versions if one.id}
+    hidden = {one.origin_revision for one in versions if not one.is_null} - still_to_list
     return tuple(sorted(hidden)[-_REPEATED_VERSIONS_MAX:])
 
 
