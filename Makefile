@@ -65,7 +65,7 @@ test-cluster:  ## integration tests, real processes, playbook and chart lint, th
 	@scripts/clients.sh --helm
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going pytest-integration cluster-and-checks
 
-test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 2 minutes
+test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 6 minutes
 	@$(ENVIRONMENT) test clients
 	@scripts/clients.sh
 	@$(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)

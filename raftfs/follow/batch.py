@@ -67,15 +67,24 @@ def replicated_changes(event: WatchEvent, roots: Sequence[str]) -> list[Change]:
     return found
 
 
-def with_copies_as_resets(event: WatchEvent, directories: Sequence[str]) -> WatchEvent:
-    """Have directories that were copied into ``directories`` compared instead of copied again. In a bucket with
-    versioning, each of their files has a new version ID, which the event does not list."""
+def may_change_version_ids(change: Change) -> bool:
+    """Return True if files get version IDs that the change does not list, provided that its bucket has versioning. A
+    copy gets a new ID. A file that was written without versioning gets one when it is moved to another bucket."""
+    if change.type != "directory" or change.source is None:
+        return False
+    return change.change == "copied" or paths.components(change.source)[0] != paths.components(change.path)[0]
+
+
+def with_comparison_of_ids(event: WatchEvent, versioned: Sequence[str]) -> WatchEvent:
+    """Have the directories compared in which the event ``may_change_version_ids``, within the buckets ``versioned``."""
     changes = []
     for change in event.changes:
-        if (change.change, change.type) == ("copied", "directory") and is_replicated(change.path, directories):
-            changes.append(change.model_copy(update={"source": None}))
-        else:
+        if not (may_change_version_ids(change) and is_replicated(change.path, versioned)):
             changes.append(change)
+        elif change.change == "copied":
+            changes.append(change.model_copy(update={"source": None}))
+        else:  # most files keep their IDs, so the rename saves sending them
+            changes += [change, Change(change="reset", path=change.path, author=change.author)]
     return event.model_copy(update={"changes": changes})
 
 

@@ -35,9 +35,10 @@ from raftfs.follow.batch import (
     changed_paths,
     is_large_rename_or_copy,
     is_replicated,
+    may_change_version_ids,
     outermost_paths,
     replicated_changes,
-    with_copies_as_resets,
+    with_comparison_of_ids,
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 from raftfs.follow.failures import path_too_long_message
@@ -57,15 +58,15 @@ async def prepare_events(reader: SourceReader, target: Standby, events: Sequence
     """Return the events, changed so that applying them gives every version the ID that it has at the source."""
     if target.copies_versions:
         events = await _with_harmless_markers(reader, target, events)
-    copies = [one for event in events for one in event.changes if (one.change, one.type) == ("copied", "directory")]
-    if not (copies and target.has_format_6):
+    arrivals = [one for event in events for one in event.changes if may_change_version_ids(one)]
+    if not (arrivals and target.has_format_6):
         return events
     versioned = []
-    for bucket in {buckets.bucket_of(one.path) or one.path for one in copies}:
+    for bucket in {buckets.bucket_of(one.path) or one.path for one in arrivals}:
         with suppress(NotFound, Forbidden):
             if buckets.VERSIONING_KEY in (await reader.source.stat(bucket)).metadata:
                 versioned.append(bucket)
-    return [with_copies_as_resets(event, versioned) for event in events]
+    return [with_comparison_of_ids(event, versioned) for event in events]
 
 
 async def _with_harmless_markers(

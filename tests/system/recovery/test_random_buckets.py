@@ -27,6 +27,7 @@ BUCKETS = ("one", "two")
 KEYS = ("x", "y", "d/x", "d/y", "e/x")
 ROUNDS = 3
 CHANGES_PER_ROUND = 25
+REGRESSIONS = (0, 25, 27)  # with the default seed: omitted versions, a null version lost between pages, another ID
 REJECTIONS = (errors.AlreadyExists, errors.Conflict, errors.InvalidRequest, errors.NotFound, errors.Pruned)
 
 
@@ -249,7 +250,7 @@ async def check_restores_of_bucket(
         await assert_same(site, {target: moved_listing}, moved_reads)
 
 
-@pytest.mark.parametrize("number", quick_first(2, range(40)))
+@pytest.mark.parametrize("number", quick_first(len(REGRESSIONS), dict.fromkeys([*REGRESSIONS, *range(40)])))
 async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites, tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{choose_seed()} {number}")
     source = await sites.start("source")
