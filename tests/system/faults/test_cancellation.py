@@ -114,6 +114,14 @@ async def backup_creation(trial: Trial, name: str) -> None:
         await backup.create(trial.fs, trial.local / "backup")
 
 
+@covers("backup.send_report", "report", deep=True)
+async def backup_report(trial: Trial, _: str) -> None:
+    report = trial.local.parent / "report.json"
+    if not report.exists():
+        await backup.create_tar(trial.fs, io.BytesIO(), defer_report=report)
+    await trial.cancel(lambda: backup.send_report(trial.fs, report))
+
+
 @covers("backup.restore backup.restore_paths backup.restore_secrets", "all", "paths", "secrets", deep=True)
 async def backup_restoration(trial: Trial, part: str) -> None:
     """The store is not empty and the backup has no secrets, so two of the operations end with an error."""
