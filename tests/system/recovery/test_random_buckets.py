@@ -244,7 +244,12 @@ async def check_restores_of_bucket(
     await site.send("DELETE", f"/{bucket}", headers={"x-minio-force-delete": "true"})
     for target in (f"copy-of-{bucket}", bucket):
         with closing(backup.open_source(directory)) as saved:
-            await backup.restore_paths(site.fs, saved, [f"/{bucket}"], to=f"/{target}")
+            done = await backup.restore_paths(site.fs, saved, [f"/{bucket}"], to=f"/{target}")
+        if target == bucket:  # the name's own history can hide a noncurrent null version from listings, with a note
+            notes = " ".join(note for note in done.notes if "has the ID null" in note)
+            nulls = [one for one in listing if one.name.id == "null" and not one.is_latest]
+            hidden = {one.name for one in nulls if f"/{bucket}/{one.name.key}" in notes}
+            listing = [one for one in listing if one.name not in hidden]
         moved_listing = [one._replace(name=one.name._replace(bucket=target)) for one in listing]
         moved_reads = {name._replace(bucket=target): reads[name] for name in reads if name.bucket == bucket}
         await assert_same(site, {target: moved_listing}, moved_reads)
