@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from raftfs import limits
@@ -12,11 +13,13 @@ from raftfs.server.state import (
     Envelope,
     MakeDirectory,
     Remove,
+    TokenCreate,
     UploadBegin,
     UploadChunk,
     decode_result,
     encode,
 )
+from raftfs.server.state.commands import omit_unused_fields
 from tests.server.state.driver import Driver, chunk
 
 DAY_MS = limits.IDEMPOTENCY_KEY_AGE_MS_MAX
@@ -74,6 +77,14 @@ def test_empty_or_overlong_key_is_rejected(driver: Driver, key: str) -> None:
     result = driver.apply_entry(_envelope(key, b"f"))[0]
     assert (result.code, driver.reader.find_idempotent_result(key)) == (Code.INVALID, None)
     assert driver.machine.revision == 0
+
+
+@pytest.mark.parametrize(
+    ("options", "newer_fields"), [({}, []), ({"is_issuer": True}, [True]), ({"is_rotation": True}, [False, True])]
+)
+def test_token_creation_has_the_fingerprint_of_earlier_releases(options, newer_fields) -> None:
+    encoded = msgspec.msgpack.encode(omit_unused_fields(TokenCreate("t", [], **options)))
+    assert msgspec.msgpack.decode(encoded) == ["TokenCreate", "t", [], None, None, 0, None, False, False, *newer_fields]
 
 
 def test_overlong_fingerprint_is_rejected(driver: Driver) -> None:
