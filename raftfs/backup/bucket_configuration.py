@@ -13,7 +13,7 @@ from raftfs.backup.tree_comparison import Root
 from raftfs.models.bucket_policy import with_bucket_name
 from raftfs.models.configuration import Configuration, HistoryPolicyRecord, PathRecord, PublicShareRecord, Section
 from raftfs.models.lifecycle import LifecycleRule
-from raftfs.portable.configuration import NOUNS
+from raftfs.portable.configuration import NOUNS, ignores_public_acls
 from raftfs.portable.omissions import Omissions
 
 SURROUNDING_SECTIONS: Final[tuple[Section, ...]] = ("settings", "history_policies", "rules", "public_shares", "quotas")
@@ -63,10 +63,6 @@ def _relocate(records: list[_Record] | None, root: Root) -> list[_Record]:
 
 def _root_policy(configuration: Configuration) -> HistoryPolicyRecord | None:
     return next((one for one in configuration.history_policies or () if one.path == paths.ROOT), None)
-
-
-def ignores_public_acls(configuration: Configuration) -> bool:
-    return bool((configuration.settings or {}).get("ignore_public_acls"))
 
 
 def describe_exposure(target: str, wanted: Configuration, backup: Configuration, cluster: Configuration) -> list[str]:

@@ -38,6 +38,7 @@ from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import run_in_thread
 from raftfs.errors import AlreadyExists, Conflict, RaftfsError
 from raftfs.models.configuration import Configuration
+from raftfs.portable.configuration import ignores_public_acls
 from raftfs.portable.configuration_reader import read_configuration
 from raftfs.portable.configuration_writer import prepare_for_data, skip_counters, write_configuration
 from raftfs.portable.omissions import Omissions
@@ -181,8 +182,8 @@ class BucketRestore:
 
         malformed = Omissions()
         build_bucket_record(line, malformed)
-        was_ignored = bucket_configuration.ignores_public_acls(self._contents.configuration)
-        if malformed or (was_ignored and not bucket_configuration.ignores_public_acls(cluster)):
+        was_ignored = ignores_public_acls(self._contents.configuration)
+        if malformed or (was_ignored and not ignores_public_acls(cluster)):
             self._with_acls = False
 
     @property

@@ -17,7 +17,15 @@ from raftfs.follow.extras import ACCESS_POLICIES, extra_of
 from raftfs.follow.failback_report import FailbackReport
 from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, Section, TokenRecord
 from raftfs.models.replication import FollowStatus
-from raftfs.portable.configuration import ACCESS_SECTIONS, NOUNS, Change, compare, records_by_key, select_paths
+from raftfs.portable.configuration import (
+    ACCESS_SECTIONS,
+    NOUNS,
+    Change,
+    compare,
+    ignores_public_acls,
+    records_by_key,
+    select_paths,
+)
 from raftfs.portable.configuration_reader import read_configuration
 from raftfs.portable.configuration_writer import apply_changes
 from raftfs.portable.omissions import Omissions
@@ -93,7 +101,7 @@ class AccessMerge:
                 await self._merge(change, theirs, ours)
             if changes:
                 ours = await _read(self._promoted, roots)
-        if _ignores_public_acls(theirs) and not _ignores_public_acls(ours) and "settings" in self._status.copied.extras:
+        if ignores_public_acls(theirs) and not ignores_public_acls(ours) and "settings" in self._status.copied.extras:
             self._report.add(NOUNS["settings"], _DIFFERS.format(self._report.name), "ignore_public_acls")
 
     async def _merge(self, change: Change, theirs: Configuration, ours: Configuration) -> None:
@@ -177,10 +185,6 @@ class AccessMerge:
 async def _read(client: AsyncClient, roots: Sequence[str]) -> Configuration:
     found = await read_configuration(client, Omissions(), ("settings", *_SECTIONS))
     return select_paths(found, roots, Omissions())
-
-
-def _ignores_public_acls(configuration: Configuration) -> bool:
-    return bool((configuration.settings or {}).get("ignore_public_acls"))
 
 
 def _stricter_policies(user: TokenRecord, other: TokenRecord, ours: Configuration) -> set[str]:

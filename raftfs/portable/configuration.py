@@ -157,6 +157,10 @@ def _is_plain_bucket(section: Section, record: PathRecord) -> bool:
     return section == "buckets" and record.model_dump(exclude_defaults=True).keys() == {"path"}
 
 
+def ignores_public_acls(configuration: Configuration) -> bool:
+    return bool((configuration.settings or {}).get("ignore_public_acls"))
+
+
 def records_by_key(configuration: Configuration, section: Section) -> dict[str, Any] | None:
     """Return the values of a section by their keys; None if it is not described. The origins are one value."""
     found = getattr(configuration, section)
