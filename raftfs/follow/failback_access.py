@@ -15,6 +15,7 @@ from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, Forbidden, InvalidRequest, NotFound
 from raftfs.follow.extras import ACCESS_POLICIES, extra_of
 from raftfs.follow.failback_report import FailbackReport
+from raftfs.follow.snapshots import role_snapshot_name
 from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, Section, TokenRecord
 from raftfs.models.replication import FollowStatus
 from raftfs.portable.configuration import (
@@ -91,7 +92,7 @@ class AccessMerge:
 
     async def run(self, old_source: AsyncClient, roots: Sequence[str]) -> None:
         for snapshot in await self._promoted.snapshots.list():
-            if snapshot.name == f"promoted-at-r{self._status.shown}":
+            if snapshot.name == role_snapshot_name("promoted", self._status.shown):
                 self._promoted_ms = snapshot.created_ms
         theirs = await _read(old_source, roots)
         ours = await _read(self._promoted, roots)

@@ -238,7 +238,7 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
         )
     marker = await promote(target)
     for snapshot in await target.snapshots.list():
-        if snapshot.name == f"promoted-at-r{snapshot.revision}":
+        if snapshot.name == snapshots.role_snapshot_name("promoted", snapshot.revision):
             with suppress(SnapshotNotFound):
                 await target.snapshots.delete(snapshot.name)
     for each in filter(None, (target, source)):

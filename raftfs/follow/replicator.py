@@ -257,7 +257,7 @@ class Replicator:
             await replay.update_standby_by_full_diff(reader, target, common)
             await self._versions.start()
         with suppress(SnapshotNotFound, Forbidden):
-            await reader.source.snapshots.delete(f"promoted-at-r{source.shown}")
+            await reader.source.snapshots.delete(snapshots.role_snapshot_name("promoted", source.shown))
 
     async def _merge_revocations(self, source: FollowStatus, *, is_continuous: bool) -> Omissions:
         """Repeat on the source what the standby has revoked, and return what comes back nevertheless."""

@@ -29,9 +29,13 @@ log = logging.getLogger(__name__)
 _ROLE_SNAPSHOT_NAME: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
+def role_snapshot_name(occasion: str, revision: int) -> str:
+    return f"{occasion}-at-r{revision}"
+
+
 async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision: StoreRevision) -> str | None:
     """Snapshot ``revision`` locally, for example on promotion. Return the snapshot's name, or None on failure."""
-    name = f"{occasion}-at-r{revision}"
+    name = role_snapshot_name(occasion, revision)
     assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
     try:
         await client.snapshots.create(name, revision=revision)
