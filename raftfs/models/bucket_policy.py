@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from raftfs import limits
 from raftfs.models import _Request, _Response
 
-_ARN: Final = "arn:aws:s3:::"
+ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
 COVERING_SHARE_SID: Final = "RaftfsPublicShare"
@@ -114,7 +114,12 @@ def _combine(granted: Sequence[AnonymousAccess]) -> AnonymousAccess:
 
 def _statements_of(document: str | None) -> list[Any]:
     """Like ``load_statements``, for a valid document, which appended statements may have made longer than the limit."""
-    statements = [] if document is None else json.loads(document)["Statement"]
+    return [] if document is None else list_statements(json.loads(document))
+
+
+def list_statements(policy: dict[str, Any]) -> list[Any]:
+    """A policy with a single statement can have it without a list."""
+    statements = policy["Statement"]
     return statements if isinstance(statements, list) else [statements]
 
 
@@ -123,11 +128,10 @@ def with_bucket_name(document: str, old: str, new: str) -> str:
 
     def rename(resource: str) -> str:
         arn, slash, pattern = resource.partition("/")
-        return _ARN + new + slash + pattern if arn == _ARN + old else resource
+        return ARN + new + slash + pattern if arn == ARN + old else resource
 
     policy = json.loads(document)
-    statements = policy["Statement"]
-    for statement in statements if isinstance(statements, list) else [statements]:
+    for statement in list_statements(policy):
         resources = statement["Resource"]
         statement["Resource"] = rename(resources) if isinstance(resources, str) else list(map(rename, resources))
     return json.dumps(policy, ensure_ascii=False, separators=(",", ":"))
@@ -152,7 +156,7 @@ def load_statements(document: str) -> list[Any]:
         raise MalformedPolicy(f"the policy has the unknown element {min(unknown)!r}")
     if policy.get("Version", _VERSIONS[0]) not in _VERSIONS:
         raise MalformedPolicy(f"the policy's Version must be {' or '.join(_VERSIONS)}")
-    return policy["Statement"] if isinstance(policy["Statement"], list) else [policy["Statement"]]
+    return list_statements(policy)
 
 
 def _reject_duplicate_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -184,7 +188,7 @@ def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
     for action in sorted(actions):
         is_for_objects = action == _GET or action in _OBJECT_WRITES
         if not (keys if is_for_objects else None in resources):
-            raise MalformedPolicy(f"{action} needs a resource such as {_ARN}{bucket}{'/*' * is_for_objects}")
+            raise MalformedPolicy(f"{action} needs a resource such as {ARN}{bucket}{'/*' * is_for_objects}")
     listable = _parse_condition(statement["Condition"], actions) if statement.get("Condition", {}) != {} else ["*"]
     return AnonymousAccess(
         readable=keys if _GET in actions else [],
@@ -216,9 +220,9 @@ def _parse_action(text: str) -> str:
 def _parse_resource(text: str, bucket: str) -> str | None:
     """Return the pattern of keys, or None for the bucket itself."""
     arn, slash, pattern = text.partition("/")
-    if arn != _ARN + bucket:
-        raise MalformedPolicy(f"the resource {text!r} is neither {_ARN}{bucket} nor inside it")
-    return check_pattern(pattern) if slash else None
+    if arn != ARN + bucket:
+        raise MalformedPolicy(f"the resource {text!r} is neither {ARN}{bucket} nor inside it")
+    return _check_pattern(pattern) if slash else None
 
 
 def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
@@ -228,13 +232,13 @@ def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
         if isinstance(values, dict) and [name.lower() for name in values] == ["s3:prefix"]:
             prefixes = parse_strings(next(iter(values.values())), "s3:prefix")
             if operator == "StringLike" or (operator == "StringEquals" and "*" not in "".join(prefixes)):
-                return list(map(check_pattern, prefixes))
+                return list(map(_check_pattern, prefixes))
     raise UnsupportedPolicy(
         f"the only supported Condition is StringEquals (without *) or StringLike on s3:prefix, for {_LIST} alone"
     )
 
 
-def check_pattern(pattern: str) -> str:
+def _check_pattern(pattern: str) -> str:
     if _UNSUPPORTED_IN_PATTERN.search(pattern):
         raise UnsupportedPolicy(f"{pattern!r} has a variable or a wildcard; only a final * is supported")
     return pattern
@@ -293,5 +297,5 @@ def _expiry_condition(expires_at_ms: int | None) -> dict[str, Any]:
 
 
 def _build_statement(action: str, resource: str, condition: dict[str, Any]) -> dict[str, Any]:
-    statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": [action], "Resource": [_ARN + resource]}
+    statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": [action], "Resource": [ARN + resource]}
     return {**statement, "Condition": condition} if condition else statement

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from raftfs import paths, permissions, policy_rules
 from raftfs.models import Grant, iam_actions
 from raftfs.models.bucket_policy import (
+    ARN,
     EVERYONE,
     MalformedPolicy,
     UnsupportedPolicy,
@@ -26,7 +27,6 @@ from raftfs.models.bucket_policy import (
 )
 from raftfs.models.iam_actions import format_names
 from raftfs.models.iam_resources import (
-    ARN,
     EVERYWHERE,
     Scope,
     check_scope_count,

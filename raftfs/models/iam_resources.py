@@ -9,10 +9,9 @@ from typing import Any, Final, NamedTuple
 
 from raftfs import limits, paths, permissions
 from raftfs.errors import InvalidPath
-from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy, parse_strings
+from raftfs.models.bucket_policy import ARN, MalformedPolicy, UnsupportedPolicy, parse_strings
 from raftfs.policy_rules import USER_NAME
 
-ARN: Final = "arn:aws:s3:::"
 _USER_ID: Final = "${aws:userid}"  # on MinIO, it is the user's name too
 _LONGEST_USER_NAME: Final = "u" * 63
 _VARIABLE: Final = re.compile(r"\$\{[^}]*\}?")

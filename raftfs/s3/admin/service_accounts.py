@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs import errors
 from raftfs.http import Response
+from raftfs.models.bucket_policy import list_statements
 from raftfs.models.users import ServiceAccount
 from raftfs.net.tokens import make_s3_secret
 from raftfs.s3.admin.call import AdminCall, AdminError, missing_as
@@ -115,8 +116,8 @@ async def _inherited_policy(call: AdminCall, parent: str) -> str:
     statements = []
     try:
         for name in (await call.store.admin.users.show(parent)).policies:
-            found = msgspec.json.decode((await call.store.admin.policies.show(name)).document)["Statement"]
-            statements += found if isinstance(found, list) else [found]
+            policy = await call.store.admin.policies.show(name)
+            statements += list_statements(msgspec.json.decode(policy.document))
     except errors.NotFound:  # the parent is a key, not a user
         return ""
     return msgspec.json.encode({"Version": "2012-10-17", "Statement": statements}).decode()
