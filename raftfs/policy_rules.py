@@ -46,14 +46,15 @@ def user_grants(user: str, grants: Iterable[GrantLike], denials: Iterable[GrantL
 def find_conflict(user: str, grants: Iterable[GrantLike], denials: Iterable[GrantLike]) -> str | None:
     """Return why ``user_grants`` would allow less than the rules do, or None if it is exact."""
     denials = _for_user(user, denials)
+    action_denials = [denial for denial in denials if denial != ADMIN_DENIAL]
     for grant in _for_user(user, grants):
         denied = _denied_within(grant, denials)
         if "admin" in denied:
             return "the permissions of an administrator cannot be restricted by a Deny"
         if not denied:
             continue
-        partly_denied = denied - permissions.actions_throughout(_with_actions(denials), grant)
-        for denial in _with_actions(denials):
+        partly_denied = denied - permissions.actions_throughout(action_denials, grant)
+        for denial in action_denials:
             actions = partly_denied & permissions.actions_of(denial.role)
             if actions and _overlap(grant, denial):
                 return (
@@ -66,10 +67,6 @@ def find_conflict(user: str, grants: Iterable[GrantLike], denials: Iterable[Gran
 
 def _for_user(user: str, rules: Iterable[GrantLike]) -> list[PlainGrant]:
     return [PlainGrant(rule.role, rule.prefix.replace(USER_NAME, user)) for rule in rules]
-
-
-def _with_actions(denials: Sequence[PlainGrant]) -> list[PlainGrant]:
-    return [denial for denial in denials if denial != ADMIN_DENIAL]
 
 
 def _denied_within(grant: GrantLike, denials: Sequence[PlainGrant]) -> frozenset[str]:
