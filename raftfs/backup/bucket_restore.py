@@ -366,12 +366,12 @@ class BucketRestore:
         async with aclosing(pairs):
             async for wanted, present in pairs:
                 copies = match_versions(wanted.records, present.versions)
-                found = [copy for record, copy in zip(wanted.records, copies, strict=True) if not record.is_current]
-                restored = len(found) - found.count(None)
+                old = [(one, copy) for one, copy in zip(wanted.records, copies, strict=True) if not one.is_current]
+                missing = [record for record, copy in old if copy is None]
+                restored = len(old) - len(missing)
                 self.versions += restored
                 others += sum(not record.is_current for record in present.records) - restored
                 if wanted.path not in self._failed.errors:
-                    missing = [record for record, copy in zip(wanted.records, copies, strict=True) if copy is None]
                     self._report_missing_versions(wanted.path, missing)
         if others > self.skipped:
             self.notes.append(
@@ -381,9 +381,8 @@ class BucketRestore:
 
     def _report_missing_versions(self, path: str, missing: Sequence[VersionRecord]) -> None:
         for record in missing:
-            if not record.is_current:
-                reason = _HIDDEN_NULL if record.version_id == buckets.NULL_ID else NOT_KEPT
-                self._omissions.add("old version", reason, path)
+            reason = _HIDDEN_NULL if record.version_id == buckets.NULL_ID else NOT_KEPT
+            self._omissions.add("old version", reason, path)
 
     async def _verify_tree(self) -> None:
         cluster = await current_tree(self._client)
