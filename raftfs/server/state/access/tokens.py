@@ -359,12 +359,13 @@ class Tokens:
         expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
         if rotated is not None and rotated.expires_at_ms is not None:
             expiry_ms = min(rotated.expires_at_ms, expiry_ms or rotated.expires_at_ms)
-        token_id = self._db.execute(
+        grants = _encode(command.grants)
+        inserted = self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
             " VALUES (?, ?, ?, ?, ?, ?)",
-            (command.name, _encode(command.grants), command.digest, self._meta.clock_ms, expiry_ms,
-             command.requests_per_s),
-        ).lastrowid  # fmt: skip
+            (command.name, grants, command.digest, self._meta.clock_ms, expiry_ms, command.requests_per_s),
+        )
+        token_id = inserted.lastrowid
         assert token_id is not None
         if command.s3_secret is not None:
             self._db.execute("INSERT INTO s3_key VALUES (?, ?)", (token_id, command.s3_secret))
