@@ -55,7 +55,7 @@ class Occurrence(NamedTuple):
 
 
 class ReleasedPath(NamedTuple):
-    """What a release erases the knowledge of: the ``withheld`` entries of a path, and the places of its versions."""
+    """A path's ``withheld`` entries and the positions of its versions, saved because a release erases them."""
 
     withheld: list[WithheldEntry]
     occurrences: list[Occurrence]

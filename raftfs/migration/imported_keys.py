@@ -1,7 +1,7 @@
 """Records which users and service accounts an import has created, and removes those that the source no longer has.
 
 The record is the key's creator in its lineage (docs/design/security.md). Only an administrator of the whole tree can
-state a lineage, it is deleted with the key, and whoever gives the key a new secret becomes its creator instead.
+set a lineage. It is deleted with the key, and a caller that replaces the key's secret becomes its creator instead.
 
 The routes for users and service accounts check what an import may create, but take no lineage. So a key is created
 there with a placeholder, and a second request gives it the source's secret and the record together.

@@ -1,4 +1,4 @@
-"""What either cluster has deleted or revoked stays so after a failback, or the failback names it."""
+"""A failback preserves the deletions and revocations of both clusters, or reports those that it cannot."""
 
 from __future__ import annotations
 

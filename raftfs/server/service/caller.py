@@ -74,7 +74,7 @@ class Caller(msgspec.Struct):
             kind = "role"
         needed = f"the {kind} {missing} {path_label}" if path_label else f"{missing}:{path}"
         message = f"permission denied: this request requires {needed}"
-        # S3 shows this message to whoever holds a presigned URL, and MinIO's errors do not reveal a key's policies.
+        # S3 shows this message to any holder of a presigned URL, and MinIO's errors do not reveal a key's policies.
         if self.record is None or not self.record.has_changing_grants:
             granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
             message += f", but {self.name} has {granted}"

@@ -1,4 +1,4 @@
-"""What an S3 application reads after a wipe was undone, and after a failback."""
+"""S3 reads after the recovery from a mass deletion, and after a failback."""
 
 from __future__ import annotations
 

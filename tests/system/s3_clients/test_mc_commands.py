@@ -42,7 +42,7 @@ VARYING = (
     r'(?<!"etag":")(?<!ETag      : )\b[0-9a-f]{32}\b|\b[0-9a-f]{8}-[0-9a-f-]{27}\b',  # IDs of versions and of rules
     r'\b[0-9a-v]{20}\b|\b[0-9A-Z]{20}\b|(?<="secretKey":")[^"]{40,}|(?<=Secret Key: )\S{40,}',  # generated names
 )
-"""What differs between any two runs."""
+"""Patterns of nondeterministic output."""
 
 _ERROR_MESSAGE = r'"[mM]essage":"[^"]*"|(?<=<ERROR> ).*'
 OTHER_OUTPUT = {
