@@ -50,7 +50,6 @@ from raftfs.revisions import StoreRevision
 UNFINISHED_KEY: Final = "unfinished-restore"
 """In the metadata of the bucket's directory from its creation until the last write. The value names the backup and its
 bucket. It proves that this restore has created the bucket, so that a repeated one may overwrite the configuration."""
-_HIDDEN_NULL: Final = "it has the ID null, and has expired or is hidden from listings by the name's earlier history"
 
 
 class BucketOptions(NamedTuple):
@@ -366,23 +365,17 @@ class BucketRestore:
         async with aclosing(pairs):
             async for wanted, present in pairs:
                 copies = match_versions(wanted.records, present.versions)
-                old = [(one, copy) for one, copy in zip(wanted.records, copies, strict=True) if not one.is_current]
-                missing = [record for record, copy in old if copy is None]
-                restored = len(old) - len(missing)
+                found = [copy for record, copy in zip(wanted.records, copies, strict=True) if not record.is_current]
+                restored = len(found) - found.count(None)
                 self.versions += restored
                 others += sum(not record.is_current for record in present.records) - restored
                 if wanted.path not in self._failed.errors:
-                    self._report_missing_versions(wanted.path, missing)
+                    self._omissions.add("old version", NOT_KEPT, wanted.path, count=found.count(None))
         if others > self.skipped:
             self.notes.append(
                 f"{self._root.target} also has old versions or delete markers that the backup lacks, because the "
                 "cluster has kept them under that name"
             )
-
-    def _report_missing_versions(self, path: str, missing: Sequence[VersionRecord]) -> None:
-        for record in missing:
-            reason = _HIDDEN_NULL if record.version_id == buckets.NULL_ID else NOT_KEPT
-            self._omissions.add("old version", reason, path)
 
     async def _verify_tree(self) -> None:
         cluster = await current_tree(self._client)

@@ -289,10 +289,11 @@ def _select(selector: VersionSelector, entry: _Entry, origin: int) -> str:
     """Return the ID of an entry that a copy needs, or "". The origin stands in for the ID of what S3 does not list but
     is kept or locked."""
     if entry.is_hidden:
-        return selector.select(entry.version_id or "", origin, is_hidden=True, is_locked=False)
+        return selector.select(entry.version_id or "", origin, is_hidden=True)
     is_locked = entry.object_lock is not None
     has_new_data = not selector.has_seen(origin)
-    version_id = selector.select(entry.version_id or str(origin), origin, is_hidden=False, is_locked=is_locked)
+    own_id = entry.version_id or str(origin)
+    version_id = selector.select(own_id, origin, is_hidden=False, is_kept=entry.is_kept, is_locked=is_locked)
     if not version_id and is_locked and has_new_data:  # a standby has received a locked version a second time
         return str(origin)
     return version_id

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from raftfs import buckets, errors
+from raftfs.bucket_versions import NullState
 from raftfs.buckets import NULL_ID, BucketConfiguration
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import Entry, Version
@@ -46,7 +47,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
             return None
         following = None if found.until is None else await _version_at(call, path, found.until)
         if following is None or following.revision == revision or following.contents_revision != revision:
-            return KeyHistoryEntry(version, revision, revision, found.since, False, found)
+            return KeyHistoryEntry(version, revision, revision, found.since, False, NullState.FREE, found)
     async for one in iter_key_history(call, path, settings):
         if one.id == version or (revision and one.origin_revision == revision):
             return one

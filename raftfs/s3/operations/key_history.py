@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import NamedTuple
 
-from raftfs.bucket_versions import VersionSelector
+from raftfs.bucket_versions import NullState, VersionSelector
 from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
@@ -30,6 +30,8 @@ class KeyHistoryEntry(NamedTuple):
     """The revision at which the entry appeared at this key."""
     is_null: bool
     """Whether the entry was created while versioning was not enabled."""
+    null_state: NullState
+    """That of the selector after this entry."""
     entry: Entry | None = None
     removed_ms: int = 0
 
@@ -70,13 +72,14 @@ def select_visible_entries(
             origin = item.contents_revision
             own_id = settings.version_id_of(item)
         is_locked = isinstance(item, Version) and item.object_lock is not None
-        shown_id = selector.select(own_id, origin, is_hidden=item.is_hidden, is_locked=is_locked)
+        shown_id = selector.select(own_id, origin, is_hidden=item.is_hidden, is_kept=item.is_kept, is_locked=is_locked)
         start = first_visible_revision(item)
         is_null = own_id in ("", NULL_ID)
+        selected = KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, selector.null_state)
         if isinstance(item, Removal):
-            yield KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, removed_ms=item.removed_ms)
+            yield selected._replace(removed_ms=item.removed_ms)
         else:
-            yield KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, item)
+            yield selected._replace(entry=item)
 
 
 async def iter_key_history(

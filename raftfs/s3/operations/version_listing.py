@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths, permissions
-from raftfs.bucket_versions import VersionSelector
+from raftfs.bucket_versions import NullState, VersionSelector
 from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
@@ -37,7 +37,7 @@ from raftfs.s3.operations.object_versions import find_version, reject_if_malform
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import IN_SEQUENCE, RawXml, Value, escape, render_children, time_from_ms
 
-_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(-null)?((?:-[0-9]{1,16})*)")
+_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(?:-(null|ended))?((?:-[0-9]{1,16})*)")
 _GENERATED_ID_PATTERN: Final = re.compile(r"0[0-9a-f]{31}")
 _REPEATED_VERSIONS_MAX: Final = 50  # in a marker; further ones are listed twice
 _HISTORY_PAGES_MAX: Final = 20
@@ -45,22 +45,22 @@ _HISTORY_PAGES_MAX: Final = 20
 
 class _Cursor(NamedTuple):
     """The point after which a page starts: the version of ``key`` created at ``start_revision``, or the whole key if
-    that is None. ``had_null`` is True if the key's "null" version was already listed. ``repeated`` has the data
+    that is None. ``null_state`` is that of the key's selector at this point. ``repeated`` has the data
     revisions of listed versions that occur again in the key's older history."""
 
     key: str
     start_revision: StoreRevision | None = None
-    had_null: bool = False
+    null_state: NullState = NullState.FREE
     repeated: tuple[int, ...] = ()
 
     def continued_selector(self) -> VersionSelector:
-        return VersionSelector(had_null=self.had_null, origins=self.repeated)
+        return VersionSelector(null_state=self.null_state, origins=self.repeated)
 
     @property
     def version_id_marker(self) -> str:
         if self.start_revision is None:
             return NULL_ID
-        null = [NULL_ID] if self.had_null else []
+        null = [] if self.null_state is NullState.FREE else [self.null_state.value]
         # A bare number could also be the ID of an imported version. No version has the data revision 0.
         return "-".join(map(str, [self.start_revision, *null, *(self.repeated or [0])]))
 
@@ -161,10 +161,10 @@ async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cu
     if not is_cursor and directory is not None and name not in ("", ".", ".."):
         found = await find_version(call, paths.join(directory, name), marker, settings)
         if found is not None:
-            return _Cursor(key, found.start_revision, found.is_null, (found.origin_revision,))
+            return _Cursor(key, found.start_revision, found.null_state, (found.origin_revision,))
     if match is not None and is_revision(match[1]):
         repeated = tuple(map(int, match[3].split("-")[1:]))
-        return _Cursor(key, StoreRevision(int(match[1])), match[2] is not None, repeated)
+        return _Cursor(key, StoreRevision(int(match[1])), NullState(match[2] or ""), repeated)
     reject_if_malformed(marker)
     if _GENERATED_ID_PATTERN.fullmatch(marker):  # it was deleted since it was listed, but starts with its revision
         return _Cursor(key, StoreRevision(min(int(marker[:16], 16), REVISIONS_MAX)))
@@ -199,7 +199,6 @@ async def _list_version_page(
             if key != selector_key:
                 selector = last.continued_selector() if is_continued else VersionSelector()
                 selector_key = key
-            had_null = selector.had_null
             entries = list(select_visible_entries(settings, found, selector))
             head, is_common, _ = key[len(prefix) :].partition(delimiter) if delimiter else (key, "", "")
             if is_common:
@@ -217,15 +216,15 @@ async def _list_version_page(
                 if one.id:
                     is_latest = one.is_current if one.entry else not is_continued
                     versions.append(_ListedVersion(key, one.id, one.entry, is_latest, one.removed_ms))
-                had_null = had_null or one.is_null
                 if one.id or is_continued:  # a marker beneath entries that are no versions is still the latest
                     is_continued = True
-                    last = _Cursor(key, one.start_revision, had_null)
+                    last = _Cursor(key, one.start_revision, one.null_state)
         else:
             if page.after is None:
                 return _VersionPage(versions, prefixes, None)
             after, before = page.after, page.next
-    return _VersionPage(versions, prefixes, _Cursor(after, before, selector_key == after and selector.had_null))
+    null_state = selector.null_state if selector_key == after else NullState.FREE
+    return _VersionPage(versions, prefixes, _Cursor(after, before, null_state))
 
 
 def _already_listed(remaining: list[KeyHistoryEntry]) -> tuple[int, ...]:

@@ -27,7 +27,8 @@ BUCKETS = ("one", "two")
 KEYS = ("x", "y", "d/x", "d/y", "e/x")
 ROUNDS = 3
 CHANGES_PER_ROUND = 25
-REGRESSIONS = (0, 25, 27)  # with the default seed: omitted versions, a null version lost between pages, another ID
+# With the default seed: omitted versions, a null version lost between pages, another ID, a hidden null version.
+REGRESSIONS = (0, 25, 27, 11)
 REJECTIONS = (errors.AlreadyExists, errors.Conflict, errors.InvalidRequest, errors.NotFound, errors.Pruned)
 
 
@@ -244,15 +245,11 @@ async def check_restores_of_bucket(
     await site.send("DELETE", f"/{bucket}", headers={"x-minio-force-delete": "true"})
     for target in (f"copy-of-{bucket}", bucket):
         with closing(backup.open_source(directory)) as saved:
-            done = await backup.restore_paths(site.fs, saved, [f"/{bucket}"], to=f"/{target}")
-        if target == bucket:  # the name's own history can hide a noncurrent null version from listings, with a note
-            notes = " ".join(note for note in done.notes if "has the ID null" in note)
-            nulls = [one for one in listing if one.name.id == "null" and not one.is_latest]
-            hidden = {one.name for one in nulls if f"/{bucket}/{one.name.key}" in notes}
-            listing = [one for one in listing if one.name not in hidden]
+            await backup.restore_paths(site.fs, saved, [f"/{bucket}"], to=f"/{target}")
         moved_listing = [one._replace(name=one.name._replace(bucket=target)) for one in listing]
         moved_reads = {name._replace(bucket=target): reads[name] for name in reads if name.bucket == bucket}
         await assert_same(site, {target: moved_listing}, moved_reads)
+        assert await site.list_versions(target, page_size=1) == moved_listing
 
 
 @pytest.mark.parametrize("number", quick_first(len(REGRESSIONS), dict.fromkeys([*REGRESSIONS, *range(40)])))
