@@ -319,6 +319,9 @@ class FakeConsensus:
     def set_storage_fault(self, has_fault: bool) -> None:
         """Do nothing: there are no elections."""
 
+    def set_watched(self, is_watched: bool) -> None:
+        """Do nothing: entries are applied at once."""
+
     def retain_log_from(self, index: int | None) -> None:
         """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
         self.retained_index = index

@@ -39,6 +39,8 @@ EVENT_KINDS: Final = {
     "fill disk": "a disk is full for a while",
     "disk: full for the log": "a write of the log finds the disk full",
     "disk: full for the state": "applying an entry finds the disk full",
+    "commit: deferred": "a leader responds to a write before it commits its state transaction",
+    "commit: failed": "that commit fails, and the entries are applied again",
     "disks fill up": "small files fill the disks, and the operator deletes files and their history",
     "disks fill up: power lost meanwhile": "a crash during an fsync is planned while space is reclaimed",
     "disk: hung": "a disk hangs, mostly for up to 0.4 s",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Callable, Sequence
 from random import Random
@@ -21,7 +22,11 @@ T = TypeVar("T")
 
 
 class StateMachineApplier(Protocol):
-    """The state machine. It is called in a dedicated thread, once for each entry, in index order."""
+    """The state machine. It gets the entries in index order, in a dedicated thread unless a method says otherwise."""
+
+    @property
+    def pending_commit(self) -> threading.Event | None:
+        """While deferred entries await their commit: an event that is set once it has ended. Thread-safe."""
 
     @property
     def applied_index(self) -> int:
@@ -35,7 +40,16 @@ class StateMachineApplier(Protocol):
         """Apply all entries or a prefix of them, and return the command results of each applied entry. Raises
         StorageFull if there is no space for the first entry; the call is retried later. Raises Unavailable if the state
         is corrupt and will be repaired; nothing more is applied until the next start. Any other exception stops the
-        node, because its state could have diverged from the other members'."""
+        node, because its state could have diverged from the other members'.
+
+        Deferred entries are passed again here. They have no results, unless their commit has failed."""
+
+    def try_apply_deferred(self, index: int, term: int, commands: Sequence[bytes]) -> list[Any] | None:
+        """Apply the next entry without writing to the disk, and return its results; None if that is not possible.
+        Called on the event loop, while the thread is idle. Raises nothing: the next ``apply`` reports any error."""
+
+    def commit_deferred(self) -> None:
+        """Commit the deferred entries, or roll them all back. Raises nothing, like ``try_apply_deferred``."""
 
     @property
     def needs_maintenance(self) -> bool:

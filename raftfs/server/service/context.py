@@ -39,7 +39,8 @@ class ConsensusPort(Protocol):
         applied), or UnknownOutcome (maybe applied). ``weight``: see ``command_weights``."""
 
     def propose_nowait(self, command: bytes, *, timeout_s: float, weight: int = 0) -> asyncio.Future[Any]:
-        """Like ``propose``, but return a future. If this call itself raises, nothing was proposed."""
+        """Like ``propose``, but return a future. If this call itself raises, nothing was proposed. The result may
+        arrive before the entry counts as applied."""
 
     async def barrier(self, *, timeout_s: float) -> int:
         """Wait until all writes committed before this call are applied here. Raises Unavailable, DeadlineExceeded."""
@@ -58,7 +59,7 @@ class ConsensusPort(Protocol):
     def commit_index(self) -> int: ...
     @property
     def applied_index(self) -> int:
-        """The index of the last entry applied to the local state. It advances before the entry's result is returned."""
+        """The index of the last entry applied to the local state. It advances before ``propose`` returns."""
 
     @property
     def clocks(self) -> ClusterClock:
@@ -103,6 +104,7 @@ class ConsensusPort(Protocol):
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None: ...
     async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool: ...
     def set_storage_fault(self, has_fault: bool) -> None: ...
+    def set_watched(self, is_watched: bool) -> None: ...
     def retain_log_from(self, index: int | None) -> None: ...
     @property
     def retained_index(self) -> int | None: ...

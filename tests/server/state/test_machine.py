@@ -20,7 +20,6 @@ import pytest
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.consensus import CommittedEntry
-from raftfs.server.node import StateApplier
 from raftfs.server.state import (
     AppliedLogPosition,
     Code,
@@ -44,6 +43,7 @@ from raftfs.server.state import (
     encode,
 )
 from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first

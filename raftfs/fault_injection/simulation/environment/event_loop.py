@@ -298,10 +298,18 @@ class SimWorker(WorkerThread):
     """A replacement for ``WorkerThread`` whose calls run on the loop and take simulated time."""
 
     def __init__(self, name: str) -> None:
-        pass
+        self._calls_queued = 0
+        self._calls_finished = 0
 
     def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        return current_process().submit_thread_job(self, lambda: function(*arguments))
+        def run() -> T:
+            try:
+                return function(*arguments)
+            finally:
+                self._calls_finished += 1
+
+        self._calls_queued += 1
+        return current_process().submit_thread_job(self, run)
 
     def close(self) -> None:
         pass

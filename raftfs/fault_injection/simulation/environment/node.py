@@ -45,7 +45,6 @@ from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents, 
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions
 from raftfs.server.data_directory import check_identity
-from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.snapshot_installation import install_state_snapshot
 from raftfs.server.service.service import Service
@@ -53,12 +52,14 @@ from raftfs.server.state import AppliedLogPosition, Reader, ReclaimProgress, Res
 from raftfs.server.state.machine import LogEntry
 from raftfs.server.state.storage.pack_writer import PackSizeLimits, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
+from raftfs.server.state_applier import StateApplier
 
 EPOCH_MS: Final = 1_700_000_000_000
 """The true time at loop time 0, in milliseconds since the Unix epoch."""
 
 _INSTALL_CRASH_PROBABILITY = 0.5
 _SYNCS_PER_INSTALL = 11
+_COMMIT_FAILURE_PROBABILITY = 0.05
 _PACK_SIZES = PackSizeLimits(content_bytes_min=1, pack_bytes_max=4096)  # the clients' files are only a few bytes long
 
 
@@ -153,6 +154,7 @@ class CheckedStateMachine(StateMachine):
     def __init__(self, path: Path, node: SimNode) -> None:
         super().__init__(path, packs=node.pack_sizes)
         self._node = node
+        self._is_commit_failing = False
 
     def apply(self, index: int, term: int, commands: Sequence[bytes], configuration: bytes | None = None) -> list[Any]:
         if self._node.machine.disk.free_bytes() <= sum(map(len, commands)):
@@ -169,6 +171,36 @@ class CheckedStateMachine(StateMachine):
         for entry, (results, position) in zip(entries, applied, strict=False):
             self._report_applied(entry, results, position.state_hash)
         return applied
+
+    def try_apply_deferred(
+        self, index: int, term: int, commands: Sequence[bytes]
+    ) -> tuple[list[Result], AppliedLogPosition] | None:
+        applied = super().try_apply_deferred(index, term, commands)
+        if applied is not None:
+            results, position = applied
+            self._node.machine.loop.event_counts["commit: deferred"] += 1
+            self._report_applied((index, term, commands, None), results, position.state_hash)
+        return applied
+
+    def commit_deferred(self) -> None:
+        """The commit also fails at random, as if another program had filled the disk for a moment."""
+        machine = self._node.machine
+        is_full = machine.disk.free_bytes() <= self._deferred_bytes
+        self._is_commit_failing = is_full or machine.rng.random() < _COMMIT_FAILURE_PROBABILITY
+        try:
+            super().commit_deferred()
+        except StorageFull:
+            machine.loop.event_counts["commit: failed"] += 1
+            self._node.oracle.invariants.record_restart(self._node.label, self.applied_index)
+            raise
+        finally:
+            self._is_commit_failing = False
+
+    def _commit(self) -> None:
+        if self._is_commit_failing:
+            self._write_buffered_entries()  # so that the packs have records that the rollback must discard
+            raise StorageFull("no space left on the simulated disk")
+        super()._commit()
 
     def _report_applied(self, entry: LogEntry, results: list[Result], state_hash: bytes) -> None:
         index, term, commands, _ = entry
@@ -231,6 +263,7 @@ class SimNode:
         self._wipe_count = 0
         self.pack_sizes = _PACK_SIZES
         self._state: CheckedStateMachine
+        self._applier: StateApplier
         self.uuid = ""
         self.log_positions = KnownLogPositions(config.id)
         """The known log positions of all members. They survive every crash: the strictest test for false alarms."""
@@ -277,7 +310,8 @@ class SimNode:
         """Limit this running node's disk to its current usage plus ``free_bytes`` plus ``reserve_bytes``."""
         disk = self.machine.disk
         if self.process is not None:
-            self.process.context.copy().run(self._state.try_empty_wal)  # or the WAL's size would inflate the capacity
+            # Otherwise the WAL's size would inflate the capacity.
+            self.process.context.copy().run(self._applier.run_on_state_machine, StateMachine.try_empty_wal)
         disk.capacity_bytes, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space
@@ -315,6 +349,7 @@ class SimNode:
             (root / "state.db").write_bytes(_empty_database_bytes())
         self._state = state = CheckedStateMachine(root / "state.db", self)
         self._patch_state(state)
+        self._applier = StateApplier(state)
         self._cleanup.callback(state.close)
         self.oracle.record_restart(self.label, state)
         roster = self._read_roster(config, state)
@@ -324,7 +359,7 @@ class SimNode:
         self.consensus = Consensus(
             roster=roster,
             data_dir=root,
-            applier=StateApplier(state),
+            applier=self._applier,
             times=config.times,
             transport=transport,  # type: ignore[arg-type]
             environment=MemberEnvironment(
@@ -476,6 +511,7 @@ class SimNode:
         self.transport = None
 
     def _open_reader(self, root: Path) -> Reader:
+        """Unlike a real node's readers, it never waits for a deferred commit, as if the disk were always too slow."""
         reader = Reader(root / "state.db")
         self._cleanup.callback(reader.close)
         return reader

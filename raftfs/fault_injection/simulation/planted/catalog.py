@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from msgspec import structs
 
-from raftfs.errors import RaftfsError, Unavailable, UnknownOutcome
+from raftfs.errors import RaftfsError, StorageFull, Unavailable, UnknownOutcome
 from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
 from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
@@ -322,6 +322,26 @@ def compose_from_stale_source(machine: StateMachine) -> None:
     override(machine._tree, _check_source=lambda source: None)
 
 
+def read_before_deferred_commit(service: Service) -> None:
+    """Planted bug: a read barrier does not wait for the commit of entries whose results were delivered."""
+    consensus: Any = service.context.consensus
+    override(consensus._read_barrier, _applied_index=lambda: consensus._answered_index)
+
+
+def skip_entries_of_failed_commit(machine: StateMachine) -> None:
+    """Planted bug: the entries of a deferred commit count as applied although it was rolled back."""
+    commit = machine.commit_deferred
+
+    def commit_or_skip() -> None:
+        positions = machine._deferred
+        try:
+            commit()
+        except StorageFull:
+            machine._on_committed(positions)
+
+    override(machine, commit_deferred=commit_or_skip)
+
+
 def _is_directly_in_data_dir(path: Path) -> bool:
     """Return True for names directly in the data directory: journal, node.json, founder, state.db."""
     return len(path.parts) == 1
@@ -428,6 +448,8 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "unknown called not applied": PlantedBugCase(
         BugSpec(MemberComponents(proposals=ReportsUnknownAsNotApplied), harm=("depose",)), 200
     ),
+    "deferred commit: a read does not wait for it": PlantedBugCase(BugSpec(service=read_before_deferred_commit), 20),
+    "deferred commit: a failed one is not repeated": PlantedBugCase(BugSpec(machine=skip_entries_of_failed_commit), 20),
     "votes are forgotten": PlantedBugCase(BugSpec(forgets="term"), 150),
     "journal is not synced": PlantedBugCase(BugSpec(forgets=".segment"), 50),
     "contents are not synced": PlantedBugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),

@@ -13,6 +13,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from msgspec.structs import replace
+
 from raftfs.client.http.retry import AttemptFailure, RetryState
 from raftfs.errors import AlreadyExists, DeadlineExceeded, NotFound, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.fault_injection.checkers import history as h
@@ -22,6 +24,7 @@ from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.outgoing.retry_rule import RETRIED_BY_CLIENTS, classify_no_response, classify_response
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import ReadOptions, WriteOptions
+from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.service.service import Service
 from raftfs.server.state import Code, CommitFile, Condition, Operation, Remove, Result, SetSettings, Stat, Transaction
 from raftfs.server.state.commands import Erase
@@ -100,6 +103,8 @@ class SimClient:
 
         async def work(service: Service) -> Result:
             options = WriteOptions(key=key, timeout_s=self._random_timeout_s())
+            if self._uses_fast_path():
+                return await _write_on_fast_path(service, Remove(path, "file"), options)
             return await service.files.remove(path, kind="file", recursive=False, if_match=None, write=options)
 
         call, begin = h.Delete(path), self._loop.time()
@@ -211,6 +216,10 @@ class SimClient:
 
         return work
 
+    def _uses_fast_path(self) -> bool:
+        """Decide for each attempt, as a retry can take the other path."""
+        return self._rng.random() < 0.5
+
     async def _try_put_and_record(
         self, call: h.Write | h.Create | h.Swap, path: str, value: str, timeout_s: float | None = None, *,
         if_match: int | None = None, if_absent: bool = False,
@@ -221,11 +230,13 @@ class SimClient:
             yield data
 
         async def work(service: Service) -> tuple[Stat, bool]:
-            done = await service.uploads.put(
-                CommitFile(path, 0, metadata={"key": value}, if_match=if_match, if_absent=if_absent),
-                UploadBody(data if len(data) % 2 else body(), len(data)),
-                WriteOptions(key=value if self._sends_idempotency_keys else None, timeout_s=attempt_timeout_s),
-            )
+            command = CommitFile(path, 0, metadata={"key": value}, if_match=if_match, if_absent=if_absent)
+            options = WriteOptions(key=value if self._sends_idempotency_keys else None, timeout_s=attempt_timeout_s)
+            if self._uses_fast_path():
+                done = await _write_on_fast_path(service, replace(command, size=len(data), data=data), options)
+            else:
+                sent = UploadBody(data if len(data) % 2 else body(), len(data))
+                done = await service.uploads.put(command, sent, options)
             assert done.stat is not None
             return done.stat, done.code is Code.CREATED
 
@@ -319,3 +330,7 @@ def _classify_error(error: RaftfsError | OSError, mutation: bool) -> AttemptFail
     if isinstance(error, TimeoutError):
         return AttemptFailure(DeadlineExceeded("no answer in time"), attempt)
     return AttemptFailure(Unavailable(str(error)), attempt)
+
+
+async def _write_on_fast_path(service: Service, command: CommitFile | Remove, options: WriteOptions) -> Result:
+    return raise_if_rejected(await service.proposer.propose_idempotent_nowait(command, options))

@@ -24,13 +24,15 @@ _EXPIRY_INTERVAL_S: Final = 0.01  # minimum time between two scans for expired p
 
 class _Proposal(msgspec.Struct, eq=False):
     """A command that awaits its result. ``since_s`` is its arrival time and ``ends_s`` its deadline, both on the event
-    loop's clock. ``proposed`` is True once the command is in the log. ``weight``: see ``ProposalQueue.submit``."""
+    loop's clock. ``proposed`` is True once the command is in the log. ``weight``: see ``ProposalQueue.submit``.
+    ``is_deferrable``: the result may be delivered before this node's readers see the command's changes."""
 
     command: bytes
     future: asyncio.Future[Any]
     since_s: float
     ends_s: float
     weight: int = 0
+    is_deferrable: bool = False
     proposed: bool = False
 
 
@@ -66,7 +68,13 @@ class ProposalQueue:
         return await self.begin(command, wake, timeout_s=timeout_s, weight=weight)
 
     def begin(
-        self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0
+        self,
+        command: bytes,
+        wake: Callable[[], None],
+        *,
+        timeout_s: float,
+        weight: int = 0,
+        is_deferrable: bool = False,
     ) -> asyncio.Future[Any]:
         """Like ``submit``, but return a future for the result, so that the caller needs no task. Raises Overloaded."""
         if (loop := self._loop) is None:
@@ -79,7 +87,7 @@ class ProposalQueue:
             detail = "too many writes are queued; try again later"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.OVERLOADED_RETRY_S)
         future, ends_s = loop.create_future(), now_s + timeout_s
-        self._waiting.append(_Proposal(command, future, now_s, ends_s, weight))
+        self._waiting.append(_Proposal(command, future, now_s, ends_s, weight, is_deferrable))
         self._waiting_bytes += len(command)
         if ends_s < self._timer_due_s:
             self._set_deadline_timer(ends_s)
@@ -166,6 +174,13 @@ class ProposalQueue:
                 size += len(proposal.command)
                 weight += proposal.weight
         return batch
+
+    def deferrable_commands(self, index: int, term: int) -> list[bytes] | None:
+        """Return the commands of the entry with this index and term if all were proposed here, and are deferrable."""
+        for proposed_term, batch in self._in_log.get(index, ()):
+            if proposed_term == term and all(proposal.is_deferrable for proposal in batch):
+                return [proposal.command for proposal in batch]
+        return None
 
     def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
         """Resolve the proposals at ``index``, where an entry of ``term`` was applied."""

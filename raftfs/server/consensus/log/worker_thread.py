@@ -21,12 +21,20 @@ class WorkerThread:
     def __init__(self, name: str) -> None:
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         self._thread = Thread(target=self._run_calls, name=name, daemon=True)  # the first call starts it
+        self._calls_queued = 0  # written only by the loop
+        self._calls_finished = 0  # written only by the thread
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether all calls have returned, even those whose callers were cancelled. Stays so until the next call."""
+        return self._calls_finished == self._calls_queued
 
     def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Run ``function`` in the thread after all earlier calls. It completes even if the caller is cancelled."""
         if self._thread.ident is None:
             self._thread.start()
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._calls_queued += 1
         self._calls.put((result, function, arguments))
         return result
 
@@ -42,6 +50,7 @@ class WorkerThread:
                 value, error = function(*arguments), None
             except BaseException as raised:
                 value, error = None, raised
+            self._calls_finished += 1
             with suppress(RuntimeError):  # the loop has been closed meanwhile
                 result.get_loop().call_soon_threadsafe(_resolve_future, result, value, error)
             del call, result, function, arguments, value, error  # hold no references while the thread waits

@@ -69,6 +69,7 @@ class WatchRegistry:
                 )
         self.open_watches.add(watch)
         if self._poll_task is None:
+            self._consensus.set_watched(True)
             self._poll_task = self._background.spawn(
                 run_periodically(limits.WATCH_POLL_S, self._wake_watches_on_new_revision, "watches"), "watches"
             )
@@ -86,6 +87,7 @@ class WatchRegistry:
         finally:
             self.open_watches.remove(watch)
             if not self.open_watches:
+                self._consensus.set_watched(False)
                 self._poll_task.cancel()
                 self._poll_task = None
 

@@ -74,7 +74,8 @@ class Quotas:
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
-        self._changes: dict[int, tuple[int, int]] = {}  # directory → unflushed (files, bytes) of the current entry
+        self._changes: dict[int, tuple[int, int]] = {}  # directory → unflushed (files, bytes)
+        self._changed_by_entries = set[int]()  # those that get a row, even if later entries undo their changes
         self._limits: dict[int, _Limits] | None = None
         """all quotas by directory; None if they must be reloaded"""
         self.are_waived = False
@@ -83,15 +84,22 @@ class Quotas:
     def discard_usage_changes(self) -> None:
         """Drop the usage changes that are not yet written to the database, after their commands were rolled back."""
         self._changes.clear()
+        self._changed_by_entries.clear()
         self._limits = None
 
+    def end_entry(self) -> None:
+        """Make a later ``flush`` leave the same rows as one after each entry would."""
+        self._changed_by_entries.update(inode for inode, amount in self._changes.items() if amount != NO_USAGE)
+
     def flush(self) -> None:
+        self.end_entry()
         self._db.executemany(
             "INSERT INTO below (inode, files, bytes) VALUES (?, ?, ?)"
             " ON CONFLICT DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
-            [(inode, *amount) for inode, amount in self._changes.items() if amount != NO_USAGE],
+            [(inode, *amount) for inode, amount in self._changes.items() if inode in self._changed_by_entries],
         )
         self._changes.clear()
+        self._changed_by_entries.clear()
 
     def usage_of(self, version: VersionRow) -> Usage:
         """Return the usage of a file, or the recursive usage of a directory."""

@@ -1,7 +1,7 @@
 """Buffers the rows that commands insert and the names that they delete, so that many commands share SQL statements.
 
 Most commands create or delete files and do not read each other's rows. The buffer is flushed before a command that
-might read them, and at the end of the entry.
+might read them, and before the commit. Entries of plain writes share it; all others begin and end with it empty.
 """
 
 from __future__ import annotations

@@ -52,7 +52,7 @@ def store_names_changed(db: sqlite3.Connection, changes: Iterable[tuple[int, int
 
 
 class DirectoryTimes:
-    """Collects the changes of a log entry, so that a hundred new files in one directory update its row once."""
+    """Collects the changes of log entries, so that a hundred new files in one directory update its row once."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db = db

@@ -52,7 +52,7 @@ class IdempotencyStore:
 
     def expect_keys(self, keys: Sequence[str]) -> None:
         """Look up the keys of an entry's commands in batches. Call this at the start of each entry."""
-        self._new_keys = set(keys)
+        self._new_keys = set(keys) - self._rows.keys  # an earlier entry may have left its results buffered
         for at in range(0, len(keys), BATCH_MAX):
             rows = execute_with_list(self._db, "SELECT key FROM outcome WHERE key IN", (), keys[at : at + BATCH_MAX])
             self._new_keys.difference_update(key for (key,) in rows)

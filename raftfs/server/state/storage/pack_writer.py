@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -57,7 +58,7 @@ class _PendingPack:
 
 
 class PackWriter(PackReader):
-    """The state machine's writable view of the packs. Call ``flush`` at the end of an entry, ``discard`` on rollback.
+    """The state machine's writable view of the packs. Call ``flush`` before a commit, and ``discard`` on rollback.
 
     Once part of the WAL has been copied into the database, the WAL can no longer be dropped after a power failure, so
     it must not reference unsynced pack bytes. Until the WAL is emptied, new contents therefore stay in their rows.
@@ -138,6 +139,14 @@ class PackWriter(PackReader):
         self._unwritten[location] = data
         self._live_deltas[pack.number] += size
         return location
+
+    def would_open_file(self, lengths: Sequence[int]) -> bool:
+        """Return True if ``add`` may have to open a pack for contents of these lengths, which can block."""
+        size = sum(padded_record_size(length) for length in lengths if length >= self.sizes.content_bytes_min)
+        if not size or not self.can_append_to_pack:
+            return False
+        pack = self._packs[-1]
+        return pack.number != self._output_number or pack.end + size > self.sizes.pack_bytes_max
 
     def _can_open(self, number: int) -> bool:
         """Create a pack's file ahead of ``flush``, where any error but a full disk would stop the node."""

@@ -79,6 +79,7 @@ class EchoStateMachine:
 
     applied_index = time_ms = 0
     needs_maintenance = False
+    pending_commit = None
 
     def __init__(self) -> None:
         self.commands: list[bytes] = []
@@ -96,6 +97,9 @@ class EchoStateMachine:
             self.commands += entry.commands
         return [list(entry.commands) for entry in entries]
 
+    def try_apply_deferred(self, index: int, term: int, commands: Sequence[bytes]) -> None:
+        return None
+
     def checkpoint(self) -> None:
         self.checkpoints += 1
         if self.full:
@@ -110,9 +114,10 @@ class MemberGroup:
         sizes: LogSizeLimits,
         parts: MemberComponents,
         environment: MemberEnvironment | None,
+        create_state: Callable[[str], Any],
     ) -> None:
         self.transports: dict[str, InProcessTransport] = {}
-        self.states = {name: EchoStateMachine() for name in names}
+        self.states = {name: create_state(name) for name in names}
         self.nodes: dict[str, Consensus] = {}
         for name in names:
             (directory / name).mkdir()
@@ -157,9 +162,10 @@ class MemberGroup:
 async def running_members(
     directory: Path, names: str = "abc", sizes: LogSizeLimits = LogSizeLimits(),
     parts: MemberComponents = MemberComponents(), environment: MemberEnvironment | None = None,
+    create_state: Callable[[str], Any] = lambda _name: EchoStateMachine(),
 ) -> AsyncIterator[MemberGroup]:  # fmt: skip
     """Yield a group of running, connected members."""
-    group = MemberGroup(directory, names, sizes, parts, environment)
+    group = MemberGroup(directory, names, sizes, parts, environment, create_state)
     for node in group.nodes.values():
         await node.start()
     for name, wire in group.transports.items():

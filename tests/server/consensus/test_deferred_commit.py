@@ -1,0 +1,141 @@
+"""A real leader with a real state machine, which responds before it commits its state transaction."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+import threading
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from raftfs.fault_injection.overrides import override
+from raftfs.server.consensus import Consensus, deferred_commit
+from raftfs.server.state import Code, CommitFile, Envelope, Reader, encode
+from raftfs.server.state_applier import StateApplier
+from tests.server.consensus.harness.members import MemberGroup, running_members
+from tests.server.state.driver import open_test_machine
+
+
+class Leader(NamedTuple):
+    group: MemberGroup
+    node: Consensus
+    applier: StateApplier
+    db: sqlite3.Connection
+    reader: Reader
+
+    async def put(self, path: str) -> None:
+        command = encode(Envelope(CommitFile(path, 0, data=b""), 1))
+        assert (await self.node.propose_nowait(command, timeout_s=30)).code is Code.CREATED
+
+    async def put_deferred(self, name: str) -> str:
+        """Write files until the commit of one is deferred and has not begun. Return its path."""
+        for number in range(1000):
+            await self.put(path := f"/{name}-{number}")
+            if self.applier.pending_commit is not None and self.node._apply_thread.is_idle:
+                return path
+        pytest.fail("no commit was deferred")
+
+
+@pytest.fixture
+async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
+    monkeypatch.setattr(deferred_commit, "_SUSPENSION_S", 0)  # a busy machine makes calls slow
+    path = tmp_path / "state.db"
+    with closing(open_test_machine(path)) as machine:
+        applier = StateApplier(machine)
+        async with running_members(tmp_path, "a", create_state=lambda _name: applier) as group:
+            node = group.nodes[await group.leader()]
+            with closing(Reader(path, before_read=node.wait_for_commit)) as reader:
+                yield Leader(group, node, applier, machine._db, reader)
+
+
+async def test_entry_counts_as_applied_only_after_its_commit_which_needs_no_reader(leader: Leader) -> None:
+    await leader.put_deferred("f")
+    index = leader.node.commit_index
+    assert leader.node.applied_index < index
+    await leader.group.until(lambda: leader.node.applied_index == index)
+    assert leader.applier.applied_index == index
+
+
+async def test_barrier_waits_for_the_commit(leader: Leader) -> None:
+    await leader.put_deferred("f")
+    index = leader.node.commit_index
+    await leader.node.barrier(timeout_s=30)
+    assert leader.applier.applied_index == index
+
+
+async def test_readers_without_a_barrier_see_acknowledged_writes(leader: Leader, tmp_path: Path) -> None:
+    override(leader.node._deferred, _wait_s_max=30)
+    assert leader.reader.stat(await leader.put_deferred("loop")) is not None
+
+    def stat_in_thread(path: str) -> object:
+        with closing(Reader(tmp_path / "state.db", before_read=leader.node.wait_for_commit)) as own:
+            return own.stat(path)
+
+    assert await asyncio.to_thread(stat_in_thread, await leader.put_deferred("thread")) is not None
+
+
+async def test_stopping_commits(leader: Leader) -> None:
+    path = await leader.put_deferred("f")
+    await leader.node.stop()
+    assert leader.applier.pending_commit is None
+    assert leader.reader.stat(path) is not None
+
+
+async def loop_survives_hung_commit(leader: Leader, hang_s_max: float) -> bool:
+    """Let the disk hang in a deferred commit. Return True if the leader's log advances meanwhile."""
+    released = threading.Event()
+    timed_out = threading.Event()
+
+    def hang_in_commit(statement: str) -> None:
+        if statement == "COMMIT" and not released.wait(hang_s_max):
+            timed_out.set()
+            released.set()
+
+    path = await leader.put_deferred("f")
+    leader.db.set_trace_callback(hang_in_commit)
+    try:
+        seen = leader.reader.stat(path)
+        if timed_out.is_set():
+            return False
+        assert seen is None  # the last committed state
+        barrier = asyncio.create_task(leader.node.barrier(timeout_s=30))
+        index = leader.node.commit_index
+        later = asyncio.create_task(leader.put("/later"))
+        await leader.group.until(lambda: leader.node.commit_index > index)
+        assert not barrier.done()
+        assert not later.done()
+    finally:
+        released.set()
+    await asyncio.gather(barrier, later)
+    assert leader.reader.stat(path) is not None
+    return not timed_out.is_set()
+
+
+async def test_hung_commit_blocks_neither_readers_nor_the_log(leader: Leader) -> None:
+    assert await loop_survives_hung_commit(leader, hang_s_max=30)
+
+
+async def test_planted_commit_on_the_event_loop_is_caught(leader: Leader) -> None:
+    override(leader.node._deferred, start_commit=leader.applier.commit_deferred)
+    assert not await loop_survives_hung_commit(leader, hang_s_max=0.5)
+
+
+async def test_slow_call_sends_the_next_entries_to_the_thread(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+    await leader.put_deferred("f")
+    monkeypatch.setattr(deferred_commit, "_SUSPENSION_S", 3600)
+    threads = []
+
+    def read_slowly(statement: str) -> None:
+        if statement.startswith("SELECT name"):
+            threads.append(threading.current_thread().name)
+            threading.Event().wait(2 * leader.node._deferred._slow_call_s)
+
+    leader.db.set_trace_callback(read_slowly)
+    for number in range(4):
+        await leader.put(f"/slow-{number}")
+    assert len(threads) == 4
+    assert threads.count(threading.current_thread().name) <= 1
