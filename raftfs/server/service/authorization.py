@@ -47,7 +47,7 @@ from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Stat, Token, commands
 from raftfs.server.state.access import anonymous_writers
-from raftfs.server.state.access.tokens import may_revoke_as_owner
+from raftfs.server.state.access.tokens import load_expiry_ms, may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
 
 T = TypeVar("T")
@@ -259,6 +259,7 @@ class AccessControl:
         self.token_uses: dict[int, int] = {}  # token id → time of its last use; see ``TokenUseTracker``
         # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``
         self._tokens: dict[bytes, Token] = {}
+        self._expiries_ms: dict[int, float] = {}  # likewise, by token id; they include the parents of dependent keys
         self._tokens_version, self._cached_version = tokens_version, 0
 
     @contextmanager
@@ -411,14 +412,26 @@ class AccessControl:
             return None
         if found.expires_at_ms is not None and found.expires_at_ms <= self._consensus.clocks.time_ms():
             return None
-        if found.has_changing_grants and not self._reader.is_token_valid(found.id, self._consensus.clocks.time_ms()):
+        if found.has_changing_grants and self._cached_expiry_ms(found.id) <= self._consensus.clocks.time_ms():
             return None
         return found
 
-    def _cached_token(self, digest: bytes) -> Token | None:
+    def _cached_expiry_ms(self, token: int) -> float:
+        """A query for each request would make each small write wait for the deferred commit of the previous one."""
+        self._drop_outdated_tokens()
+        if token not in self._expiries_ms:
+            self._expiries_ms[token] = self._reader.run_query(load_expiry_ms, token)
+        return self._expiries_ms[token]
+
+    def _drop_outdated_tokens(self) -> None:
         version = self._tokens_version()
-        if version != self._cached_version or len(self._tokens) >= _TOKENS_CACHED_MAX:
-            self._tokens, self._cached_version = {}, version
+        if version != self._cached_version or max(len(self._tokens), len(self._expiries_ms)) >= _TOKENS_CACHED_MAX:
+            self._tokens = {}
+            self._expiries_ms = {}
+            self._cached_version = version
+
+    def _cached_token(self, digest: bytes) -> Token | None:
+        self._drop_outdated_tokens()
         found = self._tokens.get(digest) or self._reader.token(digest=digest)
         if found is not None:
             self._tokens[digest] = found

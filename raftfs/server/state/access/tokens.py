@@ -178,10 +178,10 @@ def person_account(person: Person) -> int:
 
 
 def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
-    return now_ms < _load_expiry_ms(db, token)
+    return now_ms < load_expiry_ms(db, token)
 
 
-def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
+def load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
     """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked
     or disabled."""
     if is_anonymous(token):
@@ -194,7 +194,7 @@ def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
     expiry_ms: float = math.inf if row["expires_at_ms"] is None else row["expires_at_ms"]
     if row.get("parent") is None:
         return expiry_ms
-    return min(expiry_ms, _load_expiry_ms(db, row["parent"]))
+    return min(expiry_ms, load_expiry_ms(db, row["parent"]))
 
 
 def load_author(db: sqlite3.Connection, token: int) -> Author:
@@ -319,7 +319,7 @@ class Tokens:
         if not token:
             return
         if token not in self._expiry_ms or is_anonymous(token):  # deleting a bucket does not reset the cache
-            self._expiry_ms[token] = _load_expiry_ms(self._db, token)
+            self._expiry_ms[token] = load_expiry_ms(self._db, token)
         if self._meta.clock_ms >= self._expiry_ms[token]:
             raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
 
