@@ -20,6 +20,7 @@ from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import evaluate_read_conditions, write_condition
 from raftfs.s3.operations import format5_acls, public_access, writing
+from raftfs.s3.operations.object_versions import locate_current_version
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import attributes, checksums
 from raftfs.s3.protocol.attributes import Checksums
@@ -58,18 +59,23 @@ class CopySourceObject:
 
     async def locate(self, call: S3Call) -> LocatedEntry:
         """Return the source's version, or raise S3Error if it fails the request's copy-source conditions."""
-        entry = await stat_object(call, self.bucket, self.key, self.version)
-        if isinstance(entry, Version):
-            found = LocatedEntry(entry, entry.at)
-        else:
-            try:
-                found = await locate(call.store, self.path)
-            except RaftfsError as error:
-                raise to_s3_error(error) from None
-            if found.entry.type != entry.type:  # the object was deleted between the two requests
-                raise await call.not_found_error(bucket=self.bucket)
+        found = await self._find(call)
         if condition := evaluate_read_conditions(call.request.headers, found.entry, prefix="x-amz-copy-source-"):
             raise S3Error("PreconditionFailed", Condition=condition)
+        return found
+
+    async def _find(self, call: S3Call) -> LocatedEntry:
+        if self.version is None and not self.key.endswith("/"):
+            return await locate_current_version(call, self.path, self.bucket)
+        entry = await stat_object(call, self.bucket, self.key, self.version)
+        if isinstance(entry, Version):
+            return LocatedEntry(entry, entry.at)
+        try:
+            found = await locate(call.store, self.path)
+        except RaftfsError as error:
+            raise to_s3_error(error) from None
+        if found.entry.type != entry.type:  # the object was deleted between the two requests
+            raise await call.not_found_error(bucket=self.bucket)
         return found
 
     def byte_range_reference(self, found: LocatedEntry, start: int = 0, stop: int | None = None) -> FilePart:
@@ -145,7 +151,8 @@ async def _stat_copy(call: S3Call, revision: FileRevision) -> Entry:
     if call.is_directory_key:  # an unchanged directory keeps its revision, which may predate a rename to this path
         return await call.stat()
     try:
-        return await call.store.stat(call.path, revision=StoreRevision(revision))
+        # What a revision contains never changes, so this needs no read barrier.
+        return await call.store.stat(call.path, revision=StoreRevision(revision), consistency="bounded")
     except Pruned:  # the cluster keeps no history
         return await call.stat()
 

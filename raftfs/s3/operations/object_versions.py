@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from email.utils import formatdate
 from typing import Final
 
 from raftfs import errors
 from raftfs.bucket_versions import VersionSelector
 from raftfs.buckets import NULL_ID
+from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.errors import RaftfsError
 from raftfs.http.conditions import ByteRange, if_range_matches
@@ -76,16 +79,31 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
 
 
 async def _stat_current_version(call: S3Call, path: str, bucket: str) -> Entry:
-    try:
-        pending = call.request.pending_read if call.request.method == "HEAD" else None
+    pending = call.request.pending_read if call.request.method == "HEAD" else None
+    async with _translating_lookup_errors(call, path, bucket):
         entry = await (call.store.stat(path) if pending is None else call.store.await_pending_stat(path, pending))
+    if entry.type == "directory":
+        raise await call.not_found_error(bucket=bucket)
+    return entry
+
+
+async def locate_current_version(call: S3Call, path: str, bucket: str) -> LocatedEntry:
+    """Return the current version of a file, with a revision at which it is readable."""
+    async with _translating_lookup_errors(call, path, bucket):
+        found = await locate(call.store, path)
+    if found.entry.type == "directory":
+        raise await call.not_found_error(bucket=bucket)
+    return found
+
+
+@asynccontextmanager
+async def _translating_lookup_errors(call: S3Call, path: str, bucket: str) -> AsyncIterator[None]:
+    try:
+        yield
     except (errors.NotFound, errors.NotADirectory):
         raise await _missing_key_error(call, path, bucket) from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
-    if entry.type == "directory":
-        raise await call.not_found_error(bucket=bucket)
-    return entry
 
 
 async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:

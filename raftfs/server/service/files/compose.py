@@ -14,7 +14,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
-from raftfs.errors import Conflict, InvalidRequest, IsADirectory, Pruned, TooLarge, UploadNotFound
+from raftfs.errors import Conflict, InvalidRequest, IsADirectory, Pruned, RaftfsError, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import has_role, require_role, require_version_access
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
@@ -155,6 +155,9 @@ class FileComposer:
         """Compose several files and commit them with a single command, which ``command`` builds from their completed
         commands. ``request_hash`` is the fingerprint of the request."""
         self._proposer.access.authorize(command([file for file, _ in compositions]))
+        result = await self._try_small_files_without_barrier(compositions, command, request_hash, write)
+        if result is not None:
+            return result
         tries = 0
         while True:
             await self._proposer.read_barrier_as_leader(write)
@@ -178,6 +181,33 @@ class FileComposer:
                     if isinstance(one, PatchFile):
                         self._compactor.on_patch(one.file.path)
                 return result
+
+    async def _try_small_files_without_barrier(
+        self, compositions: Sequence[Composition], command: Callable[[list[CompleteCommand]], Command],
+        request_hash: bytes, write: WriteOptions,
+    ) -> Result | None:  # fmt: skip
+        """Commit files that fit into their command in one round trip to the members. Return None, with nothing changed,
+        if they are larger or anything is in the way: no error is derived from a state that may be outdated.
+
+        The commit replaces the read barrier. It succeeds only if this node still leads the term in which it has read
+        the sources, and the state machine checks that those without a revision are still current.
+        """
+        term = self._proposer.caught_up_term
+        if term is None or not _is_known_to_be_inline([part for _, parts in compositions for part in parts]):
+            return None
+        try:
+            self._proposer.access.require_valid_credentials(self._reader)
+            ready = [await self._attach_content(file, parts, [], [], write, 0) for file, parts in compositions]
+        except RaftfsError:
+            return None
+        if self._proposer.caught_up_term != term:
+            return None
+        try:
+            return await self._proposer.propose(
+                command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+            )
+        except Conflict:  # a source has changed
+            return None
 
     @asynccontextmanager
     async def _prepare_commands_with_content(
@@ -291,6 +321,18 @@ class FileComposer:
                 outcome="not_applied",
             )
         return SourceRange(version, part.offset, stop)
+
+
+def _is_known_to_be_inline(parts: Sequence[ComposePart]) -> bool:
+    size = 0
+    for part in parts:
+        if isinstance(part, bytes):
+            size += len(part)
+        elif isinstance(part, Slice) and part.length is not None:
+            size += part.length
+        else:
+            return False
+    return size <= limits.INLINE_BYTES_MAX
 
 
 def _selects_current_version(part: ComposePart, path: str) -> bool:

@@ -166,3 +166,31 @@ async def test_named_version_outlasts_the_history_only_while_it_is_current(three
     await three.put("/a", b"second")
     with pytest.raises(errors.Pruned):
         await compose(three, part)
+
+
+async def test_small_file_takes_one_log_entry_and_a_read_barrier_only_once_per_term(three: FakeCluster) -> None:
+    await three.put("/a", b"abc")
+    for term in range(2):
+        three.log.set_leader("n1")
+        entries, barriers = len(three.log.entries), three.log.barriers
+        for number in range(3):
+            await compose(three, Slice("/a", 0, 2), b"!", path=f"/{term}-{number}")
+        assert (len(three.log.entries), three.log.barriers) == (entries + 3, barriers + 1)
+    assert await three.read("n2", "/1-2") == b"ab!"
+
+
+async def test_error_about_a_small_source_is_confirmed_by_a_read_barrier(three: FakeCluster) -> None:
+    await compose(three, b"the term's first barrier")
+    barriers = three.log.barriers
+    with pytest.raises(errors.NotFound):
+        await compose(three, Slice("/missing", 0, 2))
+    assert three.log.barriers == barriers + 1
+
+
+async def test_retry_of_a_small_composition_is_replayed_after_its_source_is_gone(three: FakeCluster) -> None:
+    await three.put("/a", b"abc")
+    await compose(three, b"the term's first barrier")
+    assert await compose(three, Slice("/a", 0, 2), key="once") == 2
+    await three.put("/a", b"")
+    assert await compose(three, Slice("/a", 0, 2), key="once") == 2
+    assert await three.read("n2", "/made") == b"ab"
