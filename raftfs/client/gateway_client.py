@@ -47,7 +47,7 @@ from raftfs.errors import (
 )
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
-from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
+from raftfs.models import Entry, EntryList, Grant, S3Secret, UploadList, VersionList
 from raftfs.models.transactions import FilePart
 from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
@@ -172,6 +172,7 @@ class GatewayClient(AsyncClient):
     # The parts of a multipart upload may have been recorded by an older gateway, so the server must check them.
     _slice_headers: ClassVar[Mapping[str, str]] = {}
     has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
+    last_grants: list[Grant] | None = None  # of this client's key, when the S3 gateway last fetched them
 
     @cached_property
     def _transport(self) -> _GatewayTransport:

@@ -72,8 +72,10 @@ class S3Call:
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
         self.writes_public = False  # whether the version that this request creates gets the public flag
-        self.grants: list[Grant] | None = None  # the current ones of a restricted key; see ``authorization``
+        self.grants: list[Grant] | None = None
+        """Those of a restricted key, which may be outdated: only ``current_grants`` may decide what is revealed."""
         self.is_authorized = False  # whether the gateway has found the operation's actions among them
+        self.confirmation: asyncio.Task[list[Grant]] | None = None  # checks the current grants; see ``authorization``
 
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"
@@ -101,12 +103,25 @@ class S3Call:
     async def fetch_grants(self) -> list[Grant]:
         """Return the key's current grants. This counts as a use of the key and against its rate limit, and fails if the
         key is revoked."""
-        identity = await self.store.auth.whoami()
+        store = self.store
+        try:
+            identity = await store.auth.whoami()
+        except RaftfsError:
+            store.last_grants = None
+            raise
+        store.last_grants = identity.grants
         owner = identity.person or identity.name
         if owner and owner != self._signer.access_key:  # the nodes' audit records also name both
             self.request.client.name = owner
             self.request.client.token = self._signer.access_key
         return identity.grants
+
+    async def current_grants(self) -> list[Grant] | None:
+        """Return a restricted key's grants as of this request, and None for any other key. Raises the operation's
+        denial."""
+        if self.confirmation is not None:
+            return await asyncio.shield(self.confirmation)
+        return self.grants
 
     def reject_unsupported_headers(self) -> None:
         """Raise S3Error if the ACL, storage class or expected owner in the headers is not supported."""

@@ -18,6 +18,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.header_names import quote_detail
+from raftfs.models import KeyRestriction
 from raftfs.s3 import anonymous_writes, audit, cors
 from raftfs.s3.admin.routes import AdminApi
 from raftfs.s3.auth import signature_v2, signature_v4
@@ -43,8 +44,6 @@ _LIVENESS_PATHS: Final = ("/livez", "/minio/health/live")
 _READINESS_PATHS: Final = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 HEALTH_PATHS: Final = (*_LIVENESS_PATHS, *_READINESS_PATHS)
 _READINESS_TIMEOUT_S: Final = 1.0
-_PUBLIC_READS: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
-"""The operations that need no signature on publicly readable paths."""
 
 
 class _FastPathsByMethod(NamedTuple):
@@ -144,16 +143,10 @@ class S3Gateway:
         request.copy_headers_from_query()
         operation, call = find_operation(request), self._build_request_context(request, signer, payload)
         call.reject_unsupported_headers()
-        try:
-            await self._authorize(call, operation.name, signer)
-        except S3Error as denial:
-            if denial.code != "AccessDenied" or operation.name not in _PUBLIC_READS:
-                raise
-            return await authorization.read_if_public(call, operation, denial)
-        return await operation.handler(call)
+        return await authorization.run_authorized(call, operation, self._restriction_of(signer))
 
-    async def _authorize(self, call: S3Call, operation: str, signer: Signer) -> None:
-        await authorization.authorize(call, operation, self._keys.restriction_of(signer.access_key, signer.secret))
+    def _restriction_of(self, signer: Signer) -> KeyRestriction | None:
+        return self._keys.restriction_of(signer.access_key, signer.secret)
 
     async def _authenticate(self, verify: Callable[[SecretLookup], Awaitable[_T]]) -> _T:
         """Run the signature check ``verify``. On a mismatch, retry with a fresh secret: the key may have changed."""
@@ -184,7 +177,7 @@ class S3Gateway:
             if request.method in ("GET", "HEAD"):
                 raise
             raise S3Error("AccessDenied", "This request must be signed.") from None
-        is_read = operation.name in _PUBLIC_READS
+        is_read = operation.name in authorization.PUBLIC_READS
         is_allowed = is_read or await anonymous_writes.is_allowed(self._keys.gateway_store, request, operation.name)
         if not is_allowed or "versionId" in request.query:
             raise S3Error("AccessDenied", f"{operation.name} requires a signed request.")
@@ -233,7 +226,7 @@ class S3Gateway:
         scheme = signature_v2 if "awsaccesskeyid" in form.fields else signature_v4
         signer = await self._authenticate(lambda secret_of: scheme.authenticate_form(form.fields, secret_of))
         call = self._build_request_context(post_forms.apply_form_to_request(request, form), signer, UNSIGNED_PAYLOAD)
-        await self._authorize(call, "PostObject", signer)
+        await authorization.authorize(call, "PostObject", self._restriction_of(signer))
         return await post_forms.post_object(call, form, now)
 
     async def _handle_preflight(self, request: S3Request) -> Response:

@@ -37,6 +37,7 @@ from raftfs.client.http.endpoints import (
 )
 from raftfs.client.http.failover import Failover
 from raftfs.client.http.fencing import default_lease_claim
+from raftfs.client.http.mutation_gate import wait_for_clearance
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
@@ -125,6 +126,8 @@ class Transport:
         Raises the server's error; Unavailable, DeadlineExceeded or UnknownOutcome at the deadline; BadAnswer; or the
         exception of the body's producer.
         """
+        if request.mutation:
+            await wait_for_clearance()
         loop = asyncio.get_running_loop()
         failover = self.failover
         total_s = request.timeout_s

@@ -3,16 +3,21 @@
 The nodes enforce the actions that protect data. They cannot tell which S3 operation a lookup serves, and most
 operations need lookups that their own action does not allow. So the gateway makes S3's finer distinctions here, and
 then lends the operation its own token for those lookups (``S3Call.for_lookups``). Changes always use the key's token.
+
+Fetching a key's grants takes a round trip to the other members. If the grants of its last request allow the operation,
+that round trip overlaps with the operation's lookups. Nothing is changed or revealed until it has confirmed them.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths, permissions
 from raftfs.buckets import NULL_ID
+from raftfs.client.http.mutation_gate import holding_mutations
 from raftfs.client.http.pending_request import PendingRequest
 from raftfs.http import Response
 from raftfs.models import Grant, KeyRestriction
@@ -21,7 +26,7 @@ from raftfs.s3.operations import forced_deletion
 from raftfs.s3.operations.copying import CopySourceObject
 from raftfs.s3.operations.listing import list_page
 from raftfs.s3.operations.table import S3Operation
-from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.errors import S3Error, to_s3_error
 
 _OPERATIONS_BY_ACTION: Final[Mapping[str, Sequence[str]]] = {
     "get": ["GetObject", "HeadObject"],
@@ -85,6 +90,12 @@ _WITH_PREFIX: Final = (
 )
 _PROBES: Final = ("HeadBucket", "GetBucketLocation")
 """Many clients send these before anything else. Any grant in the bucket allows them, unless a policy decides."""
+_CHECKED_FIRST: Final = (*CHECKED_PER_ITEM, "ListenBucketNotification", "ListenNotification")
+"""The operations whose results depend on the grants, or whose responses never end."""
+_ENFORCED_BY_NODES: Final = ("PutObject", "UploadPart")
+"""These succeed only if a node has accepted their data with the key's token, for which it requires the same action."""
+PUBLIC_READS: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
+"""The operations that need no signature on publicly readable paths."""
 
 
 class _Need(NamedTuple):
@@ -93,21 +104,92 @@ class _Need(NamedTuple):
     is_directory: bool
 
 
+class _Denial(S3Error):
+    """The key's grants lack an action of the operation."""
+
+
+async def run_authorized(call: S3Call, operation: S3Operation, restriction: KeyRestriction | None) -> Response:
+    """Run an operation if the key has its actions, or else if it is a read of something public."""
+    try:
+        if _was_allowed(call, operation.name, restriction):
+            return await _run_before_confirmation(call, operation)
+        await authorize(call, operation.name, restriction)
+    except _Denial as denial:
+        if operation.name not in PUBLIC_READS:
+            raise
+        return await _read_if_public(call, operation, denial)
+    return await operation.handler(call)
+
+
 async def authorize(call: S3Call, operation: str, restriction: KeyRestriction | None) -> None:
     """Raise AccessDenied unless the key has the operation's actions. For a key with fixed roles, the nodes decide."""
-    if restriction is None or (restriction == "actions" and operation in _PROBES):
-        return
-    call.grants = await call.fetch_grants()
+    if _needs_check(operation, restriction):
+        await _check_current_grants(call, operation)
+
+
+def _needs_check(operation: str, restriction: KeyRestriction | None) -> bool:
+    return restriction is not None and not (restriction == "actions" and operation in _PROBES)
+
+
+async def _check_current_grants(call: S3Call, operation: str) -> list[Grant]:
+    grants = call.grants = await call.fetch_grants()
     if operation in CHECKED_PER_ITEM:
-        return
+        return grants
     for need in _needs(call, operation):
-        if not _is_met(need, call.grants):
+        if not _is_met(need, grants):
             raise _denial(need)
     call.is_authorized = True
+    return grants
 
 
-async def read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) -> Response:
+def _was_allowed(call: S3Call, operation: str, restriction: KeyRestriction | None) -> bool:
+    """Return True if the grants that the key had at an earlier request allow the operation."""
+    grants = call.store.last_grants
+    if grants is None or operation in _CHECKED_FIRST or not _needs_check(operation, restriction):
+        return False
+    try:
+        return all(_is_met(need, grants) for need in _needs(call, operation))
+    except S3Error:  # the request is malformed, but a revoked key is told only that it is revoked
+        return False
+
+
+async def _run_before_confirmation(call: S3Call, operation: S3Operation) -> Response:
+    """Run an operation while the key's grants are fetched. Their denial takes precedence over any other outcome."""
+    call.grants = call.store.last_grants
+    call.is_authorized = True
+    if operation.name in _ENFORCED_BY_NODES:
+        return await _run_unconfirmed(call, operation)
+    confirmation = call.confirmation = asyncio.create_task(_check_current_grants(call, operation.name))
+    try:
+        with holding_mutations(confirmation):
+            response = await operation.handler(call)
+    except Exception:
+        await confirmation
+        raise
+    else:
+        await confirmation
+        return response
+    finally:
+        confirmation.cancel()
+
+
+async def _run_unconfirmed(call: S3Call, operation: S3Operation) -> Response:
+    """Leave the decision to the nodes. The grants are fetched only before an error that a lookup may have caused."""
+    try:
+        return await operation.handler(call)
+    except (S3Error, errors.RaftfsError) as error:
+        failure = error if isinstance(error, S3Error) else to_s3_error(error)
+        if failure.is_from_node and failure.status == errors.Forbidden.status:
+            call.store.last_grants = None
+        elif failure.status < 500:  # after any other error, the write may have been applied
+            await _check_current_grants(call, operation.name)
+        raise
+
+
+async def _read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) -> Response:
     """Handle a read that the key's own actions do not allow, as if it were unsigned. Raise ``denial`` if that fails."""
+    call.is_authorized = False  # earlier grants may have allowed it
+    call.confirmation = None
     pending = call.request.pending_read
     call.request.pending_read = None  # it was sent with the key's token
     if isinstance(pending, PendingRequest) and pending.was_forbidden:  # the fast path has asked a node
@@ -140,7 +222,7 @@ async def _probe(call: S3Call, operation: str, denial: S3Error) -> None:
 
 def _denial(need: _Need) -> S3Error:
     """The message omits the key's grants, because the holder of a presigned URL reads it too."""
-    error = S3Error("AccessDenied", f"permission denied: this request requires {need.actions}:{need.path}")
+    error = _Denial("AccessDenied", f"permission denied: this request requires {need.actions}:{need.path}")
     error.denied_path = need.path
     return error
 

@@ -161,7 +161,7 @@ async def grants_for_metadata(call: S3Call) -> list[Grant]:
         return []
     if call.store is call.anonymous_store:  # whatever anyone can list, anyone can read
         return [Grant(role="get", prefix=call.bucket_path)]
-    return (await call.store.auth.whoami()).grants
+    return await call.current_grants() or await call.fetch_grants()
 
 
 def object_metadata_xml(entry: Entry | KeyListingEntry, grants: list[Grant]) -> str:

@@ -117,12 +117,13 @@ async def _headers_for_caller(call: S3Call, entry: Entry) -> dict[str, str]:
     headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
     if call.store is call.anonymous_store:
         return headers
+    grants = await call.current_grants()  # here, a denial still closes the download
     if entry.object_lock is not None:
-        has_fixed_roles = call.grants is None  # every role includes the action
-        if has_fixed_roles or permissions.allows(call.grants or (), "get-retention", call.path):
+        has_fixed_roles = grants is None  # every role includes the action
+        if has_fixed_roles or permissions.allows(grants or (), "get-retention", call.path):
             headers |= lock_headers.response_headers(entry.object_lock)
     if minio_metadata.wants_tags(call.request) and (tags := minio_metadata.encoded_tags(entry)):
-        grants = call.grants or await call.fetch_grants()
+        grants = grants or await call.fetch_grants()
         if permissions.allows(grants, "get-tags", call.path, is_directory=call.is_directory_key):
             headers["x-amz-tagging"] = tags
     return headers
