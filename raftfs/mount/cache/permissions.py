@@ -17,6 +17,7 @@ from raftfs import buckets, paths, permissions
 from raftfs.errors import Forbidden, NoSuchRoute, Unauthorized
 from raftfs.models import Grant
 from raftfs.mount.cache.inode_table import InodeTable
+from raftfs.mount.cache.renewal import is_renewal_due
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.abi import FuseRequest, Opcode
 from raftfs.mount.kernel.channel import FuseError, Handler, Reply
@@ -52,7 +53,9 @@ class WritePermissions:
         self._has_all_actions = True  # in the whole mount
         self.is_rejected = False  # the store does not accept the token or certificate at all
         self._fetched_s = float("-inf")
+        self._fetch_latency_s = 0.0
         self._fetch_lock = asyncio.Lock()
+        self._renewal: asyncio.Task[None] | None = None
 
     def __repr__(self) -> str:
         return f"<WritePermissions to change {self._writable_prefixes}>"
@@ -88,6 +91,7 @@ class WritePermissions:
             else:
                 self.is_rejected = False
             before, self._fetched_s = self.writable_roots(), now_s
+            self._fetch_latency_s = asyncio.get_running_loop().time() - now_s
             self._grants = grants
             self._writable_prefixes = [grant.prefix for grant in grants if "put" in permissions.actions_of(grant.role)]
             self._has_all_actions = permissions.allows(grants, "writer", self._tree.root_path)
@@ -106,26 +110,40 @@ class WritePermissions:
         }
 
     def _with_permission_check(self, handler: Handler) -> Handler:
-        """Wrap a handler in a permission check, which runs synchronously if recent permissions allow all writes."""
+        """Wrap a handler in a permission check, which runs synchronously if the permissions are recent."""
 
         def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
             if request.opcode == Opcode.OPEN and not abi.OPEN.unpack_from(request.body)[0] & _MODIFYING_OPEN_FLAGS:
                 return handler(request)
-            if self._has_all_actions and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
-                return handler(request)
-            return self._authorize_and_handle(handler, request)
+            age_s = asyncio.get_running_loop().time() - self._fetched_s
+            if age_s >= _CACHE_TTL_S:
+                return self._refresh_and_handle(handler, request)
+            if is_renewal_due(age_s, _CACHE_TTL_S, self._fetch_latency_s):
+                self._renew_in_background()
+            if not self._has_all_actions:
+                self._authorize(request)
+            return handler(request)
 
         return handle
 
-    async def _authorize_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
+    def _renew_in_background(self) -> None:
+        """If this fails, the permissions expire, and the next call reports the error."""
+        if not self._fetch_lock.locked() and (self._renewal is None or self._renewal.done()):
+            self._renewal = asyncio.create_task(self.refresh(max_age_s=0), name="mount-permissions")
+            self._renewal.add_done_callback(lambda task: task.cancelled() or task.exception())
+
+    async def _refresh_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
         await self.refresh()
+        self._authorize(request)
+        reply = handler(request)
+        return reply if isinstance(reply, (bytes, memoryview)) else await reply
+
+    def _authorize(self, request: FuseRequest) -> None:
         is_directory = request.opcode in (Opcode.MKDIR, Opcode.RMDIR)
         for path in self._modified_paths(request):
             needed = _required_actions(request.opcode, path)
             if not permissions.allows(self._grants, needed, path, is_directory=is_directory):
                 raise FuseError(errno.EACCES)
-        reply = handler(request)
-        return reply if isinstance(reply, (bytes, memoryview)) else await reply
 
     def _modified_paths(self, request: FuseRequest) -> list[str]:
         node = self._tree[request.node_id]

@@ -25,6 +25,7 @@ from raftfs.client.http.transport import Transport
 from raftfs.errors import DeadlineExceeded, Diverged, RaftfsError, UpgradeUnfinished
 from raftfs.http.header_names import REVISION
 from raftfs.models import Bookmark, WatchEvent
+from raftfs.mount.cache.renewal import is_renewal_due
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
@@ -59,6 +60,7 @@ class RollbackGuardedClient(MountClient):
         self._newest_revision = StoreRevision(0)
         self._is_watch_advancing = False
         self._verified_s = float("-inf")
+        self._verify_latency_s = 0.0
         self._verify_task: asyncio.Task[None] | None = None
 
     @cached_property
@@ -87,15 +89,20 @@ class RollbackGuardedClient(MountClient):
         for _ in range(2):  # the first response may be from before this process was frozen
             is_due = _now_s() > self._verified_s + VERIFY_INTERVAL_S or self._is_past_bookmark(through_revision)
             if self._diverged is None and is_due:
-                if self._verify_task is None:
-                    self._verify_task = asyncio.create_task(self._verify_history_with_store(), name="mount-history")
-                    self._verify_task.add_done_callback(lambda task: task.cancelled() or task.exception())
-                verifying = self._verify_task
+                verifying = self._start_verifying()
                 if not (await asyncio.wait([verifying], timeout=within_s))[0]:
                     raise DeadlineExceeded("the cluster did not respond in time", outcome="not_applied")
                 verifying.result()
         if self._diverged is not None:
             raise Diverged(self._diverged.detail)
+        if is_renewal_due(_now_s() - self._verified_s, VERIFY_INTERVAL_S, self._verify_latency_s):
+            self._start_verifying()
+
+    def _start_verifying(self) -> asyncio.Task[None]:
+        if self._verify_task is None:
+            self._verify_task = asyncio.create_task(self._verify_history_with_store(), name="mount-history")
+            self._verify_task.add_done_callback(lambda task: task.cancelled() or task.exception())
+        return self._verify_task
 
     async def _verify_history_with_store(self) -> None:
         _is_verifying.set(True)
@@ -107,6 +114,7 @@ class RollbackGuardedClient(MountClient):
                     raise Diverged.at(newest, position.revision)
                 self._advance_bookmark(position)
             self._verified_s = sent_s
+            self._verify_latency_s = _now_s() - sent_s
         except Diverged as error:
             self._mark_diverged(error)
         finally:
