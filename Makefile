@@ -98,7 +98,7 @@ package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debi
 
 # The benchmark has its own environment, so that `make bench PYTHON=...` leaves .venv alone.
 bench: export RAFTFS_VENV := .venv-bench
-bench:  ## compare raftfs with MinIO, SeaweedFS, GlusterFS and etcd: about 20 minutes (bench/README.md)
+bench:  ## compare raftfs with MinIO, SeaweedFS, Garage, GlusterFS and etcd: about 25 minutes (bench/README.md)
 	@$(ENVIRONMENT) bench
 	@scripts/clients.sh --bench
 	@$(RAFTFS_VENV)/bin/python -m bench $(BENCH)

@@ -1,4 +1,4 @@
-"""Compare raftfs with MinIO, SeaweedFS, etcd and GlusterFS on this machine."""
+"""Compare raftfs with MinIO, SeaweedFS, Garage, etcd and GlusterFS on this machine."""
 
 from __future__ import annotations
 

@@ -15,16 +15,16 @@ _BAR_HEIGHT, _GROUP_GAP = 14, 14
 _STYLE: Final = """
 text { font: 13px system-ui, sans-serif; fill: #1f2328 }
 .title { font-weight: 600 } .value { font-size: 11px } .background { fill: #ffffff }
-.series0 { fill: #0969da } .series1 { fill: #d4880f } .series2 { fill: #8c959f }
+.series0 { fill: #0969da } .series1 { fill: #d4880f } .series2 { fill: #8c959f } .series3 { fill: #1a7f37 }
 @media (prefers-color-scheme: dark) {
   text { fill: #e6edf3 } .background { fill: #14181e }
-  .series0 { fill: #4493f8 } .series1 { fill: #e3a63b } .series2 { fill: #768390 }
+  .series0 { fill: #4493f8 } .series1 { fill: #e3a63b } .series2 { fill: #768390 } .series3 { fill: #3fb950 }
 }
 """
 
 
 def render(result: Result, title: str) -> str:
-    """Return the chart of a set that has up to three columns and whose rows are all rates."""
+    """Return the chart of a set that has up to four columns and whose rows are all rates."""
     group_height = len(result.columns) * _BAR_HEIGHT + _GROUP_GAP
     height = _BARS_TOP + len(result.rows) * group_height
     parts = [

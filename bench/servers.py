@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import secrets
 import ssl
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -16,12 +17,12 @@ from urllib.parse import urlsplit
 from bench import machine, namespace, processes
 from bench.results import RAFTFS
 from bench.run import Run
-from bench.signing import BUCKET, Signer
+from bench.signing import BUCKET, REGION, Signer
 from raftfs.testing import LocalCluster
 
 _HOST: Final = "127.0.0.1"
 _ACCESS_KEY, _SECRET_KEY = "benchmark", "benchmark-secret"
-_MINIO_PORT, _SEAWEEDFS_PORT, _ETCD_PORT = 9100, 9200, 9300
+_MINIO_PORT, _SEAWEEDFS_PORT, _ETCD_PORT, _GARAGE_PORT = 9100, 9200, 9300, 9400
 _MINIO_ENVIRONMENT: Final = {
     "MINIO_ROOT_USER": _ACCESS_KEY,
     "MINIO_ROOT_PASSWORD": _SECRET_KEY,
@@ -56,15 +57,20 @@ def pids_of(cluster: LocalCluster, names: Iterable[str] | None = None) -> list[i
 
 @contextmanager
 def s3_systems(run: Run) -> Iterator[dict[str, Endpoint]]:
-    """Run raftfs, MinIO and SeaweedFS, each with an empty bucket."""
-    run.result.peers = ["MinIO", "SeaweedFS"]
-    run.result.versions |= {"MinIO": processes.version("minio"), "SeaweedFS": processes.version("weed", "version")}
+    """Run raftfs, MinIO, SeaweedFS and Garage, each with an empty bucket."""
+    run.result.peers = ["MinIO", "SeaweedFS", "Garage"]
+    run.result.versions |= {
+        "MinIO": processes.version("minio"),
+        "SeaweedFS": processes.version("weed", "version"),
+        "Garage": processes.version("garage"),
+    }
     with ExitStack() as stack:
         # The peers start first, so that raftfs does not choose one of their fixed ports.
         minio_cluster = stack.enter_context(minio(run.subdirectory("minio")))
         seaweedfs = stack.enter_context(_seaweedfs(run.subdirectory("seaweedfs")))
+        garage = stack.enter_context(_garage(run.subdirectory("garage")))
         raftfs = stack.enter_context(raftfs_s3(run.directory / "raftfs"))
-        yield {RAFTFS: raftfs, "MinIO": minio_cluster, "SeaweedFS": seaweedfs}
+        yield {RAFTFS: raftfs, "MinIO": minio_cluster, "SeaweedFS": seaweedfs, "Garage": garage}
 
 
 @contextmanager
@@ -128,6 +134,50 @@ def _seaweedfs(directory: Path) -> Iterator[Endpoint]:
         home = {"HOME": str(directory)}
         processes.wait_for(lambda: '"fsync":' in processes.output(shell, home, enable_fsync), "SeaweedFS")
         yield _with_bucket(Endpoint(f"http://{_HOST}:{s3_port}", pids))
+
+
+@contextmanager
+def _garage(directory: Path) -> Iterator[Endpoint]:
+    """Three servers that each store a replica, with fsync enabled for data and metadata."""
+    rpc_secret = secrets.token_hex(32)
+    programs = [["garage", "--config", _configure_garage(directory, number, rpc_secret)] for number in range(3)]
+    access_key = f"GK{secrets.token_hex(12)}"
+    secret_key = secrets.token_hex(32)
+
+    def administer(*arguments: str) -> str:
+        return processes.output([*programs[0], *arguments])
+
+    with processes.running([[*program, "server"] for program in programs], directory, {"RUST_LOG": "warn"}) as pids:
+        for number, program in enumerate(programs):
+            processes.wait_for(partial(processes.output, [*program, "status"]), "Garage")
+            address = processes.output([*program, "node", "id", "--quiet"]).strip()
+            if number:
+                administer("node", "connect", address)
+            administer("layout", "assign", "--zone", f"zone{number}", "--capacity", "100G", address.partition("@")[0])
+        administer("layout", "apply", "--version", "1")
+        processes.wait_for(partial(administer, "key", "import", "--yes", access_key, secret_key), "Garage")
+        administer("key", "allow", "--create-bucket", access_key)
+        yield _with_bucket(Endpoint(f"http://{_HOST}:{_GARAGE_PORT}", pids, access_key, secret_key))
+
+
+def _configure_garage(directory: Path, number: int, rpc_secret: str) -> Path:
+    rpc_address = f"{_HOST}:{_GARAGE_PORT + 3 + number}"
+    path = directory / f"garage{number}.toml"
+    path.write_text(f"""
+metadata_dir = "{directory}/metadata{number}"
+data_dir = "{directory}/data{number}"
+replication_factor = 3
+metadata_fsync = true
+data_fsync = true
+rpc_bind_addr = "{rpc_address}"
+rpc_public_addr = "{rpc_address}"
+rpc_secret = "{rpc_secret}"
+
+[s3_api]
+s3_region = "{REGION}"
+api_bind_addr = "{_HOST}:{_GARAGE_PORT + number}"
+""")
+    return path
 
 
 def _with_bucket(endpoint: Endpoint, ca: Path | None = None) -> Endpoint:

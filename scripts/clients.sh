@@ -65,7 +65,7 @@ if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then
 fi
 conda minio minio-server
 if [ "${1:-}" = --bench ]; then
-    for package in seaweedfs etcd rclone restic; do
+    for package in seaweedfs garage etcd rclone restic; do
         conda "$package" "$package"
     done
     exit

@@ -1,4 +1,4 @@
-"""rclone, restic and a Parquet query against raftfs, MinIO and SeaweedFS, each with its default settings."""
+"""rclone, restic and a Parquet query against raftfs, MinIO, SeaweedFS and Garage, each with its default settings."""
 
 from __future__ import annotations
 

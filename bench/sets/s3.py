@@ -1,4 +1,4 @@
-"""S3 requests to raftfs, MinIO and SeaweedFS."""
+"""S3 requests to raftfs, MinIO, SeaweedFS and Garage."""
 
 from __future__ import annotations
 
