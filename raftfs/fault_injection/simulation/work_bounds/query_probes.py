@@ -12,9 +12,11 @@ from raftfs.revisions import StoreRevision
 from raftfs.server.state import Person, Reader
 from raftfs.server.state.access.policies import find_access_policy
 from raftfs.server.state.access.token_use import load_token_uses
+from raftfs.server.state.access.tokens import load_expiry_ms
 from raftfs.server.state.chunks.uploads import load_last_upload_chunks
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
+from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
 from raftfs.server.state.storage.authorship import load_authors
@@ -99,12 +101,14 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (Reader.has_expired_uploads, now_ms),
         (Reader.snapshot_overdue_ms, now_ms),
         (Reader.is_token_valid, 1, now_ms),
+        (load_expiry_ms, 1),
         (Reader.s3_secret, "000001"),
         (find_access_policy, "000001"),
         (Reader.is_share_valid, store.reader.share(name="000001"), now_ms),
         (Reader.public_shares, "/wide/000001", now_ms),
         (Reader.policy_shares, "/wide", now_ms),
         (Reader.shares_created_by_token, "000001"),
+        (find_lease, "000001", now_ms),
         (Reader.locks, "/hot", now_ms),
         (Reader.delegation, "/hot", now_ms),
         (Reader.delegations, lease(store), now_ms),
