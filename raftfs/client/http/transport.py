@@ -130,12 +130,7 @@ class Transport:
             await wait_for_clearance()
         loop = asyncio.get_running_loop()
         failover = self.failover
-        total_s = request.timeout_s
-        if total_s is None and not request.is_transfer:
-            total_s = self.options.deadline_s
-        if request.timeout_s is not None:
-            check_duration("timeout", request.timeout_s)
-        deadline = CallDeadline(total_s=total_s, idle_s=self.options.deadline_s, now_s=loop.time())
+        deadline = self._start_deadline(request, loop.time())
         retries = RetryState(mutation=request.mutation, endpoints=len(failover.members.urls), rng=self._rng)
         headers = self._build_headers(request)
         attempt = self._attempt if self._keeper is None else self._attempt_in_session
@@ -192,6 +187,14 @@ class Transport:
             await asyncio.sleep(delay_s)
         late = DeadlineExceeded("the deadline passed before the request was sent")
         raise retries.final_error(last or AttemptFailure(late, _NOT_SENT))
+
+    def _start_deadline(self, request: Request, now_s: float) -> CallDeadline:
+        total_s = request.timeout_s
+        if total_s is not None:
+            check_duration("timeout", total_s)
+        elif not request.is_transfer:
+            total_s = self.options.deadline_s
+        return CallDeadline(total_s=total_s, idle_s=self.options.deadline_s, now_s=now_s)
 
     def _track_first_contact(self, request: Request, now_s: float) -> first_contact.FirstContact | None:
         """Return None if the call must wait for a server until its deadline, as those of gateways do."""

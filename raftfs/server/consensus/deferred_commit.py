@@ -19,7 +19,7 @@ from raftfs.server.consensus.interfaces import StateMachineApplier
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 _COMMIT_DELAY_S: Final = 0.025
-_SUSPENSION_S: Final = 5.0  # after a slow call, all entries go to the apply thread for this long
+_SUSPENSION_HEARTBEATS: Final = 100  # after a slow call, all entries go to the apply thread for this long
 
 
 class DeferredCommit:
@@ -33,6 +33,7 @@ class DeferredCommit:
         self._thread = thread
         self._clock = clock
         self._slow_call_s = times.heartbeat_ms / 1000
+        self._suspension_s = _SUSPENSION_HEARTBEATS * times.heartbeat_ms / 1000
         self._wait_s_max = times.election_timeout_ms_min / 2000  # the followers keep their leader meanwhile
         self._loop: asyncio.AbstractEventLoop  # set before the first transaction begins
         self._loop_thread = 0
@@ -82,4 +83,4 @@ class DeferredCommit:
             self._thread.call(self._applier.commit_deferred)
 
     def _suspend(self) -> None:
-        self._suspended_until_s = self._clock() + _SUSPENSION_S
+        self._suspended_until_s = self._clock() + self._suspension_s

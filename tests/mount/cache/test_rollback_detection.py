@@ -18,8 +18,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Diverged
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.configuration import Counters
-from raftfs.mount.cache import rollback_detection
-from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient
+from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient, _now_s
 from raftfs.mount.content.unsaved_files import list_unsaved
 from raftfs.portable.configuration_writer import skip_counters
 from raftfs.portable.omissions import Omissions
@@ -91,22 +90,20 @@ async def test_the_revision_of_a_composition_counts_as_observed(tmp_path):
         assert store._newest_revision == entry.revision
 
 
-async def test_a_slow_check_is_repeated_in_the_background_before_it_expires(tmp_path, monkeypatch):
+async def test_a_slow_check_is_repeated_in_the_background_before_it_expires(tmp_path):
     async with (
         InProcessCluster(tmp_path, nodes=1) as cluster,
         RollbackGuardedClient(endpoints=cluster.urls[0]) as store,
     ):
-        monkeypatch.setattr(rollback_detection, "_now_s", lambda: 100.0)
-        await store.verify_no_rollback()
-        monkeypatch.setattr(rollback_detection, "_now_s", lambda: 100.75)
+        store._verified_s = aged_s = _now_s() - 0.51 * VERIFY_INTERVAL_S
         await store.verify_no_rollback()
         assert store._verify_task is None
 
-        store._verify_latency_s = 0.1
+        store._verify_latency_s = VERIFY_INTERVAL_S / 10
         await store.verify_no_rollback()
-        assert store._verified_s == 100.0  # the call has not waited
+        assert store._verified_s == aged_s  # the call has not waited
         await store._verify_task
-        assert store._verified_s == 100.75
+        assert store._verified_s > aged_s
 
 
 async def test_skipped_revisions_do_not_hide_the_loss_of_an_unverified_one(tmp_path):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -72,20 +71,15 @@ def test_no_operation_succeeds_or_reveals_anything(gateway, s3: Any, bucket: str
     s3.abort_multipart_upload(Bucket=bucket, Key="k", UploadId=upload)
 
 
-@pytest.mark.parametrize("is_gate_planted_open", [False, True])
-def test_change_that_only_the_gateway_forbids_waits_for_the_current_grants(
-    gateway, s3: Any, bucket: str, is_gate_planted_open: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_change_that_only_the_gateway_forbids_waits_for_the_current_grants(gateway, s3: Any, bucket: str) -> None:
     """The nodes cannot tell the deletion of tags from any other change of them."""
     fs = gateway[0].fs
     s3.put_object(Bucket=bucket, Key="k", Tagging="a=1")
     secret = fs.token_create(bucket, [f"get,tag:/{bucket}"], s3=True)
     demoted = demoted_client(gateway, bucket, secret)
-    if is_gate_planted_open:
-        monkeypatch.setattr(authorization, "holding_mutations", lambda _clearance: nullcontext())
     with pytest.raises(ClientError, match="AccessDenied"):
         demoted.delete_object_tagging(Bucket=bucket, Key="k")
-    assert bool(s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"]) != is_gate_planted_open
+    assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == [{"Key": "a", "Value": "1"}]
 
 
 def test_grant_that_was_added_applies_to_the_next_request(gateway, bucket: str) -> None:

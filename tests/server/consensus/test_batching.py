@@ -87,11 +87,13 @@ def test_leader_probes_one_follower_and_the_other_when_that_one_is_silent(tmp_pa
     simulate(tmp_path, scenario)
 
 
-def test_follower_applies_consecutive_entries_together(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("is_watched", "interval_s"), [(False, 0.1), (True, 0.025)])
+def test_follower_applies_consecutive_entries_together(tmp_path: Path, is_watched: bool, interval_s: float) -> None:
     async def scenario(group: MemberGroup, leader: str, follower: str) -> None:
+        group.nodes[follower].set_watched(is_watched)
         for number in range(50):
             await group.nodes[leader].propose(b"%d" % number, timeout_s=10)
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(interval_s + 0.025)  # the commit index follows the last entry
         assert group.states[follower].commands == group.states[leader].commands
         assert group.states[follower].batches < 15
 

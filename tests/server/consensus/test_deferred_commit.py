@@ -13,7 +13,7 @@ from typing import NamedTuple
 import pytest
 
 from raftfs.fault_injection.overrides import override
-from raftfs.server.consensus import Consensus, deferred_commit
+from raftfs.server.consensus import Consensus
 from raftfs.server.state import Code, CommitFile, Envelope, Reader, encode
 from raftfs.server.state_applier import StateApplier
 from tests.server.consensus.harness.members import MemberGroup, running_members
@@ -41,13 +41,13 @@ class Leader(NamedTuple):
 
 
 @pytest.fixture
-async def leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Leader]:
-    monkeypatch.setattr(deferred_commit, "_SUSPENSION_S", 0)  # a busy machine makes calls slow
+async def leader(tmp_path: Path) -> AsyncIterator[Leader]:
     path = tmp_path / "state.db"
     with closing(open_test_machine(path)) as machine:
         applier = StateApplier(machine)
         async with running_members(tmp_path, "a", create_state=lambda _name: applier) as group:
             node = group.nodes[await group.leader()]
+            override(node._deferred, _suspension_s=0)  # a busy machine makes calls slow
             with closing(Reader(path, before_read=node.wait_for_commit)) as reader:
                 yield Leader(group, node, applier, machine._db, reader)
 
@@ -124,9 +124,9 @@ async def test_planted_commit_on_the_event_loop_is_caught(leader: Leader) -> Non
     assert not await loop_survives_hung_commit(leader, hang_s_max=0.5)
 
 
-async def test_slow_call_sends_the_next_entries_to_the_thread(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_call_sends_the_next_entries_to_the_thread(leader: Leader) -> None:
     await leader.put_deferred("f")
-    monkeypatch.setattr(deferred_commit, "_SUSPENSION_S", 3600)
+    override(leader.node._deferred, _suspension_s=3600)
     threads = []
 
     def read_slowly(statement: str) -> None:
