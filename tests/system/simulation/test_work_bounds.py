@@ -31,7 +31,7 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Cost]:
     return measure_costs(tmp_path_factory.mktemp("small") / "state.db", SMALL_SIZE)
 
 
-@pytest.mark.integration
+@pytest.mark.cluster
 @pytest.mark.parametrize("size", [2 * SMALL_SIZE, pytest.param(10 * SMALL_SIZE, marks=pytest.mark.deep)])
 def test_work_does_not_grow_with_the_state(small: dict[str, Cost], tmp_path: Path, size: int) -> None:
     large = measure_costs(tmp_path / "state.db", size)
@@ -58,7 +58,7 @@ def queries_on_event_loop(path: Path) -> Iterator[str]:
                     yield method
 
 
-@pytest.mark.integration
+@pytest.mark.cluster
 def test_every_query_on_the_event_loop_has_a_probe(small: dict[str, Cost]) -> None:
     """If this fails, move the query to a ``DatabaseReaderThread``, or add it to ``query_probes``."""
     files = [*SERVER.glob("service/**/*.py"), *SERVER.glob("api/**/*.py")]
