@@ -7,14 +7,23 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TypeAlias
 
 import msgspec
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
-from raftfs.errors import Conflict, InvalidRequest, IsADirectory, Pruned, RaftfsError, TooLarge, UploadNotFound
+from raftfs.errors import (
+    Conflict,
+    InvalidRequest,
+    IsADirectory,
+    Overloaded,
+    Pruned,
+    RaftfsError,
+    TooLarge,
+    UploadNotFound,
+)
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import has_role, require_role, require_version_access
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
@@ -183,9 +192,12 @@ class FileComposer:
                 return result
 
     async def _try_small_files_without_barrier(
-        self, compositions: Sequence[Composition], command: Callable[[list[CompleteCommand]], Command],
-        request_hash: bytes, write: WriteOptions,
-    ) -> Result | None:  # fmt: skip
+        self,
+        compositions: Sequence[Composition],
+        command: Callable[[list[CompleteCommand]], Command],
+        request_hash: bytes,
+        write: WriteOptions,
+    ) -> Result | None:
         """Commit files that fit into their command in one round trip to the members. Return None, with nothing changed,
         if they are larger or anything is in the way: no error is derived from a state that may be outdated.
 
@@ -195,19 +207,23 @@ class FileComposer:
         term = self._proposer.caught_up_term
         if term is None or not _is_known_to_be_inline([part for _, parts in compositions for part in parts]):
             return None
-        try:
-            self._proposer.access.require_valid_credentials(self._reader)
-            ready = [await self._attach_content(file, parts, [], [], write, 0) for file, parts in compositions]
-        except RaftfsError:
-            return None
-        if self._proposer.caught_up_term != term:
-            return None
-        try:
-            return await self._proposer.propose(
-                command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
-            )
-        except Conflict:  # a source has changed
-            return None
+        async with AsyncExitStack() as stack:
+            try:
+                self._proposer.access.require_valid_credentials(self._reader)
+                preparation = self._prepare_commands_with_content(compositions, write, may_patch=False)
+                ready = await stack.enter_async_context(preparation)
+            except Overloaded:  # a second attempt would wait for the whole timeout again
+                raise
+            except RaftfsError:
+                return None
+            if self._proposer.caught_up_term != term:
+                return None
+            try:
+                return await self._proposer.propose(
+                    command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+                )
+            except Conflict:  # a source has changed
+                return None
 
     @asynccontextmanager
     async def _prepare_commands_with_content(

@@ -194,3 +194,22 @@ async def test_retry_of_a_small_composition_is_replayed_after_its_source_is_gone
     await three.put("/a", b"")
     assert await compose(three, Slice("/a", 0, 2), key="once") == 2
     assert await three.read("n2", "/made") == b"ab"
+
+
+async def test_small_file_with_ack_all_is_rejected_while_a_member_is_down(three: FakeCluster) -> None:
+    await compose(three, b"the term's first barrier")
+    async with three.member_down("n3"):
+        with pytest.raises(errors.Unavailable, match="n3 cannot be reached") as caught:
+            await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(ack="all"))
+    assert caught.value.outcome == "not_applied"
+    assert three.leader.reader.stat("/new") is None
+
+
+async def test_small_file_is_rejected_while_all_upload_slots_are_taken(three: FakeCluster) -> None:
+    await compose(three, b"the term's first barrier")
+    slots = three.leader.uploads.slots
+    assert slots.try_acquire(limits.UPLOADS_AT_ONCE_MAX)
+    with pytest.raises(errors.Overloaded):
+        await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(timeout_s=0.05))
+    slots.release(limits.UPLOADS_AT_ONCE_MAX)
+    assert three.leader.reader.stat("/new") is None
