@@ -257,7 +257,8 @@ class AccessControl:
         self._list_thread = list_thread
         self._rates = RateLimiter(limits.TOKENS_MAX)
         self.token_uses: dict[int, int] = {}  # token id → time of its last use; see ``TokenUseTracker``
-        # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``
+        # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``; it is not filled
+        # inside a read transaction, whose state may be older than that version
         self._tokens: dict[bytes, Token] = {}
         self._expiries_ms: dict[int, float] = {}  # likewise, by token id; they include the parents of dependent keys
         self._tokens_version, self._cached_version = tokens_version, 0
@@ -419,9 +420,12 @@ class AccessControl:
     def _cached_expiry_ms(self, token: int) -> float:
         """A query for each request would make each small write wait for the deferred commit of the previous one."""
         self._drop_outdated_tokens()
-        if token not in self._expiries_ms:
-            self._expiries_ms[token] = self._reader.run_query(load_expiry_ms, token)
-        return self._expiries_ms[token]
+        expiry_ms = self._expiries_ms.get(token)
+        if expiry_ms is None:
+            expiry_ms = self._reader.run_query(load_expiry_ms, token)
+            if not self._reader.in_transaction:
+                self._expiries_ms[token] = expiry_ms
+        return expiry_ms
 
     def _drop_outdated_tokens(self) -> None:
         version = self._tokens_version()
@@ -433,7 +437,7 @@ class AccessControl:
     def _cached_token(self, digest: bytes) -> Token | None:
         self._drop_outdated_tokens()
         found = self._tokens.get(digest) or self._reader.token(digest=digest)
-        if found is not None:
+        if found is not None and not self._reader.in_transaction:
             self._tokens[digest] = found
         return found
 
