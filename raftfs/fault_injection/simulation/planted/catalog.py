@@ -5,6 +5,7 @@ Each bug omits a rule of docs/design/consensus.md or membership.md, or returns w
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -193,8 +194,9 @@ class IgnoresProposalTerm(ProposalQueue):
 class NeverExpiresProposals(ProposalQueue):
     """Planted bug: proposals never time out, nor fail when their entry is overwritten (consensus.md, rule 7)."""
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
-        return await super().submit(command, wake, timeout_s=3e8, weight=weight)
+    def begin(self, command: bytes, wake: Callable[[], None], **options: Any) -> asyncio.Future[Any]:
+        options["timeout_s"] = 3e8
+        return super().begin(command, wake, **options)
 
     def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
         self._in_log[index] = [(mine, batch) for mine, batch in self._in_log.pop(index, ()) if mine == term]
@@ -207,12 +209,17 @@ class NeverExpiresProposals(ProposalQueue):
 class ReportsUnknownAsNotApplied(ProposalQueue):
     """Planted bug: a proposal that times out is reported as not applied, although its outcome is unknown."""
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
-        try:
-            return await super().submit(command, wake, timeout_s=timeout_s, weight=weight)
-        except UnknownOutcome as error:
-            wrong: RaftfsError = Unavailable(error.detail, outcome="not_applied")
-            raise wrong from error
+    def begin(self, command: bytes, wake: Callable[[], None], **options: Any) -> asyncio.Future[Any]:
+        result = super().begin(command, wake, **options)
+        return asyncio.create_task(_report_unknown_as_not_applied(result))
+
+
+async def _report_unknown_as_not_applied(result: asyncio.Future[Any]) -> Any:
+    try:
+        return await result
+    except UnknownOutcome as error:
+        wrong: RaftfsError = Unavailable(error.detail, outcome="not_applied")
+        raise wrong from error
 
 
 class AdmitsNonMembers(Roster):
