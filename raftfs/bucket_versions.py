@@ -12,7 +12,7 @@ from raftfs.buckets import NULL_ID
 
 
 class NullState(StrEnum):
-    """What the newer entries of a key mean for an older one with the ID null. Listings put the values into markers."""
+    """Whether the version ID null is still available to a key's older entries. The values appear in listing markers."""
 
     FREE = ""
     ENDED = "ended"

@@ -75,11 +75,9 @@ def select_visible_entries(
         shown_id = selector.select(own_id, origin, is_hidden=item.is_hidden, is_kept=item.is_kept, is_locked=is_locked)
         start = first_visible_revision(item)
         is_null = own_id in ("", NULL_ID)
-        selected = KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, selector.null_state)
-        if isinstance(item, Removal):
-            yield selected._replace(removed_ms=item.removed_ms)
-        else:
-            yield selected._replace(entry=item)
+        entry = None if isinstance(item, Removal) else item
+        removed_ms = item.removed_ms if isinstance(item, Removal) else 0
+        yield KeyHistoryEntry(shown_id, item.revision, origin, start, is_null, selector.null_state, entry, removed_ms)
 
 
 async def iter_key_history(

@@ -63,8 +63,9 @@ class DeferredCommit:
     def wait(self) -> None:
         """Have the open transaction committed, if there is one, and block until then. Thread-safe.
 
-        Reads without a barrier call this, so that they see what this node has acknowledged. If the disk is too slow,
-        they read the last committed state instead, as on a follower: heartbeats matter more.
+        Every read transaction calls this first, so that even a read without a barrier sees what this node has
+        acknowledged. If the disk is too slow, such a read sees the last committed state instead, as on a follower:
+        heartbeats matter more.
         """
         pending = self._applier.pending_commit
         if pending is None or pending is self._overdue:
