@@ -19,7 +19,7 @@ from raftfs.fault_injection.simulation.work_bounds.metered_store import Cost
 from raftfs.server.state import Reader, StateMachine
 
 SERVER = Path(raftfs.server.__file__).parent
-NO_QUERIES = {"transaction", "close", "verifies_pages"}
+NO_QUERIES = {"transaction", "in_transaction", "close", "verifies_pages"}
 SINGLE_PAGES = {"estimate_chunks_after_seq"}
 """These read one page of a fixed size, which is larger than the states of this test."""
 BEFORE_SERVING = {"load_erasure_progress"}
