@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -17,8 +17,10 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.models import ScrubReport
+    from raftfs.models import Damage, ScrubReport
     from raftfs.server.offline.fsck import Report
+
+_SCRUB_REQUESTS_MAX: Final = 5  # each makes the members that have finished read everything again
 
 
 @connection.with_client_options
@@ -81,10 +83,56 @@ def _scrub_cluster_and_report() -> None:
         raise typer.Exit(exit_codes.UNAVAILABLE)
 
 
+class _RequestedScrub:
+    """The passes that this command has requested. A member that missed the request, or lost it in a crash, reports an
+    earlier pass, which says nothing about its data now."""
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._cluster = client.admin.cluster
+        self._requests = 0
+        self._began_ms: dict[str, int] = {}  # by member, and by its own clock
+        self._repairs: dict[str, list[Damage]] = {}  # by member, from passes that a repeated request has replaced
+
+    async def start(self) -> list[ScrubReport]:
+        self._requests += 1
+        reports = await self._cluster.scrub(start=True)
+        for report in reports:
+            if report.reachable:
+                self._began_ms[report.id] = report.began_ms or 0
+        return [self._result_of(report) for report in reports]
+
+    async def poll(self) -> list[ScrubReport]:
+        reports = await self._cluster.scrub()
+        if self._requests >= _SCRUB_REQUESTS_MAX or not any(map(self._is_stale, reports)):
+            return [self._result_of(report) for report in reports]
+        for report in reports:
+            self._repairs[report.id] = [damage for damage in self._damages_of(report) if damage.repaired_from]
+        return await self.start()
+
+    def _is_stale(self, report: ScrubReport) -> bool:
+        if not report.reachable:
+            return False
+        if report.id not in self._began_ms or (report.began_ms or 0) < self._began_ms[report.id]:
+            return True
+        return not report.running and report.part != "done"
+
+    def _damages_of(self, report: ScrubReport) -> list[Damage]:
+        earlier = [damage for damage in self._repairs.get(report.id, ()) if damage not in report.damages]
+        return earlier + report.damages
+
+    def _result_of(self, report: ScrubReport) -> ScrubReport:
+        if self._is_stale(report):
+            return report.model_copy(update={"reachable": False, "running": False})
+        return report.model_copy(update={"damages": self._damages_of(report)})
+
+
 async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     """Have every member verify all its data, then allow a limited time for repairs."""
-    deadline, last_line, polls_left = WaitDeadline(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
-    reports = await client.admin.cluster.scrub(start=True)
+    deadline = WaitDeadline()
+    last_line = ""
+    polls_left = round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
+    scrub = _RequestedScrub(client)
+    reports = await scrub.start()
     while any(report.running for report in reports) or (
         polls_left > 0 and any(map(_is_scrub_result_provisional, reports))
     ):
@@ -94,7 +142,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
         await deadline.sleep(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
         try:
-            reports = await client.admin.cluster.scrub()
+            reports = await scrub.poll()
         except (Unavailable, DeadlineExceeded) as error:
             failure = f"progress unknown: {error.detail}"
         busy = [report for report in reports if report.running and report.bytes > limits.CHUNK_BYTES]

@@ -7,6 +7,7 @@ import json
 import random
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -72,6 +73,20 @@ def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> No
         verify_converged(cluster)
         assert fetch(cluster.url, "/f").sha256 == sha256(DATA)
         assert "NOT REPAIRED" not in _fsck(cluster, OK)
+
+
+def test_fsck_checks_a_member_that_was_down_when_it_began() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client, ThreadPoolExecutor(1) as pool:
+        client.write("/f", DATA)
+        verify_converged(cluster)
+        late = next(name for name in cluster.nodes if name != cluster.leader())
+        cluster.stop(late)
+        digest, path = min(chunk_files(cluster.data_dir(late)).items())
+        _flip(path)
+        output = pool.submit(_fsck, cluster, OK, "--json")
+        wait_until("a finished scrub", lambda: any(report.finished_ms for report in client.admin.cluster.scrub()))
+        cluster.start(late)
+        assert _parse_corruptions(output.result())[late].keys() == {digest}
 
 
 def _flip_in_place(path: Path, part: float) -> None:
@@ -200,7 +215,9 @@ def test_cluster_survives_a_flipped_bit_in_every_database_and_log() -> None:
         for node in cluster.nodes:
             database = cluster.data_dir(node) / "state.db"
             _flip_in_place(database, (database.read_bytes().index(tiny) + 50) / database.stat().st_size)
-        assert all(len(found) == 1 for found in _parse_corruptions(_fsck(cluster, OK, "--json")).values())
+        _fsck(cluster, OK)
+        for node in cluster.nodes:  # fsck does not list what a query has found and repaired before it began
+            assert cluster.log_tail(node, 1000).count("is corrupt: repaired from") == 1
         verify_converged(cluster)
         segments = [max((cluster.data_dir(node) / "journal").glob("*.segment")) for node in cluster.nodes]
         for segment in segments:
