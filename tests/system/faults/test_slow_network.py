@@ -226,7 +226,7 @@ async def test_high_latency_members_elect_a_new_leader(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 async def test_read_fetches_missing_chunks_over_a_slow_link(tmp_path: Path) -> None:
-    data = os.urandom(9 * MIB)
+    data = os.urandom(9 * MIB + 1)  # every chunk is too large for a batch, whose transfer a read does not share
     async with cluster_of_three(tmp_path) as cluster:
         away = cluster.followers[0]
         config = cluster.nodes[away].config
