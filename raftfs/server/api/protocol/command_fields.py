@@ -15,7 +15,8 @@ def command_from(kind: type[C], body: BaseModel, /, **converted: object) -> C:
     """Return a command with the ``converted`` fields, such as normalized paths. Every other field has the value of the
     body's field of the same name, or its default if that is missing or null."""
     fields = {}
+    body_fields = type(body).model_fields
     for name in kind.__struct_fields__:
-        if name in type(body).model_fields and (value := getattr(body, name)) is not None:
+        if name in body_fields and (value := getattr(body, name)) is not None:
             fields[name] = value
     return kind(**(fields | converted))
