@@ -126,6 +126,8 @@ def added_fields(kind: type[msgspec.Struct]) -> list[AddedField]:
     found = []
     for field in msgspec.structs.fields(kind):
         for note in getattr(annotations[field.name], "__metadata__", ()):
+            if not isinstance(note, Added):
+                continue
             has_factory = field.default_factory is not msgspec.NODEFAULT
             default = field.default_factory() if has_factory else field.default
             found.append(AddedField(field.name, default, note))

@@ -45,9 +45,10 @@ _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 def load_standby_marker(db: sqlite3.Connection) -> StoredStandbyMarker | None:
     """Return the standby marker; None if this store has never been a standby."""
     row = db.execute("SELECT version, data, shown FROM marker").fetchone()
-    return (
-        None if row is None else StoredStandbyMarker(row[0], msgspec.msgpack.decode(row[1], type=StandbyMarker), row[2])
-    )
+    if row is None:
+        return None
+    version, data, shown = row
+    return StoredStandbyMarker(version, msgspec.msgpack.decode(data, type=StandbyMarker), shown)
 
 
 def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:

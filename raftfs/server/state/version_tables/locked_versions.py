@@ -145,7 +145,15 @@ def _configuration_from_row(path: str, *default: object) -> ObjectLockConfigurat
 def select_locked_rows(db: sqlite3.Connection, clauses: str, **parameters: Any) -> list[LockedVersionRow]:
     """Return the rows that the SQL after WHERE selects."""
     rows = db.execute(f"SELECT * FROM locked_version WHERE {clauses}", parameters).fetchall()
-    return [LockedVersionRow._make((*row[:8], VersionRow(*row[8:16]), Protection(*row[16:]))) for row in rows]
+    return [_locked_version_from_row(row) for row in rows]
+
+
+def _locked_version_from_row(row: tuple[Any, ...]) -> LockedVersionRow:
+    version_start = LockedVersionRow._fields.index("version")
+    protection_start = version_start + len(VersionRow._fields)
+    version = VersionRow(*row[version_start:protection_start])
+    protection = Protection(*row[protection_start:])
+    return LockedVersionRow._make((*row[:version_start], version, protection))
 
 
 def origin_of(version: VersionRow) -> int:
