@@ -378,7 +378,7 @@ def test_node_of_the_old_cluster_is_not_read_after_a_recovery() -> None:
         run_recover("--config", str(cluster.data_dir("n3").parent / "raftfs.toml"), "--yes")
         cluster.start("n3", wait=False)
         with cluster.client(cluster.node_urls["n3"]) as recovered, ExitStack() as stack:
-            recovered.write("/bucket/small", b"recovered")
+            recovered.write("/bucket/small", b"recovered", timeout=60)  # waits for the node to start
             url = stack.enter_context(gateway(cluster, cluster.data_dir("n1"), endpoint=cluster.node_urls["n3"]))
             other = site._replace(beside=url)
 

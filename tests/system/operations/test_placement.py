@@ -141,7 +141,7 @@ def test_recovered_data_node_says_why_it_rejects_large_files() -> None:
         cluster.start("n1", wait=False)
         url = cluster.node_urls["n1"]
         with Client(url) as client:
-            client.write("/small", FILES["/f0"])
+            client.write("/small", FILES["/f0"], timeout=60)  # waits for the node to start
             with pytest.raises(StorageFull, match=r"too few members.*\(raftfs cluster place --copies all\)"):
                 client.write("/after", FILES["/f4"])
         place = [*raftfs_command(), "cluster", "place", "--copies", "all", "--endpoint", url]
