@@ -44,7 +44,10 @@ def main(arguments: list[str]) -> int:
             log = cluster.log_path(name).read_text(errors="replace")
             if INTERNAL_ERROR_MESSAGE in log:
                 failed.append(f"{name} reports a bug:\n{log[log.index(INTERNAL_ERROR_MESSAGE) :][:3000]}")
-        if not failed:
+        if failed:
+            for name in servers:
+                print(f"--- log of {name}\n{cluster.log_tail(name, 40)}")
+        else:
             cluster.wait_ready()
         with cluster.client() as client:
             client.write("/after", b"it serves")
