@@ -174,7 +174,7 @@ class NodeGroup:
         hashes = {name: view["state_hash"] for name, view in seen.items()}
         assert len(set(hashes.values())) == 1, f"the states differ: {hashes}"
         return all(
-            member["missing_chunks"] == 0 and member["id"] in names
+            member["missing_chunks"] == 0 and not member.get("rejoining")
             for name, view in seen.items()
             for member in view["members"]
             if member["id"] == name

@@ -283,13 +283,10 @@ async def test_node_does_not_start_if_both_copies_of_term_and_vote_are_corrupt(
 
 
 class NonVerifyingNode(Node):
-    """A node that does not verify its database's page checksums."""
+    """A node that recomputes its database's page checksums at startup, and so accepts any corruption."""
 
     async def _start_when_space_allows(self) -> None:
-        path = self.config.data_dir / "state.db"
-        hidden = path.rename(path.with_suffix(".hidden"))
-        page_checksums.PageChecksums(path).create()  # reset the checksums, as for an empty database
-        hidden.rename(path)
+        page_checksums.PageChecksums(self.config.data_dir / "state.db").create()
         await super()._start_when_space_allows()
 
 
