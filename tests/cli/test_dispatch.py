@@ -171,7 +171,8 @@ def test_cat_and_ls_behave_the_same_on_the_fast_and_slow_paths(
         assert raftfs("-e", url, *words) == expected
         assert raftfs(*words, "--endpoint", url) == expected
         assert raftfs(words[0], "-e", url, *words[1:]) == expected
-    assert raftfs("cat", "/main/a") == raftfs(*slow_path, "cat", "/main/a")
+    # A timeout would make the client wait for the server, so here `--` selects the slow path.
+    assert raftfs("cat", "/main/a") == raftfs("cat", "--", "/main/a")
     assert raftfs("cat", "--help") == raftfs(*slow_path, "cat", "--help")
 
 
