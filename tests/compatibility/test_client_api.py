@@ -87,7 +87,8 @@ def run_mypy(directory: Path) -> dict[tuple[str, int], str]:
 
 
 def run_pyright(directory: Path) -> dict[tuple[str, int], str]:
-    (directory / "pyrightconfig.json").write_text(json.dumps({"extraPaths": [str(ROOT)]}), encoding="utf-8")
+    config = {"extraPaths": [str(ROOT)], "reportMissingModuleSource": False}  # a warning that an alias has only a stub
+    (directory / "pyrightconfig.json").write_text(json.dumps(config), encoding="utf-8")
     command = [sys.executable, "-m", "pyright", "--outputjson", "--pythonpath", sys.executable]
     environment = os.environ | {"PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"}  # otherwise it asks PyPI for a newer version
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
