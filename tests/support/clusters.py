@@ -83,7 +83,7 @@ def wait_caught_up(cluster: LocalCluster) -> None:
     seen: list[str] = []
 
     def is_converged() -> bool:
-        views = {node: _status_or_none(url) for node, url in cluster.node_urls.items()}
+        views = {node: status_or_none(url) for node, url in cluster.node_urls.items()}
         seen[:] = [f"{node}: {_summarize(view)}" for node, view in views.items()]
         indices = {view["applied_index"] if view else None for view in views.values()}
         if len(indices) > 1 or not all(view and _all_caught_up(view) for view in views.values()):
@@ -98,7 +98,7 @@ def wait_caught_up(cluster: LocalCluster) -> None:
         raise AssertionError(f"{error}; {seen}") from None
 
 
-def _status_or_none(url: str) -> dict[str, Any] | None:
+def status_or_none(url: str) -> dict[str, Any] | None:
     """Return one node's view of the cluster, or None while the node is still starting."""
     try:
         return status_of(url)

@@ -13,8 +13,8 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.cli.commands.admin.test_doctor import wait_for_findings
-from tests.support.clusters import run_cluster, wait_caught_up, wait_until
-from tests.support.http_requests import send, status_of
+from tests.support.clusters import run_cluster, status_or_none, wait_caught_up, wait_until
+from tests.support.http_requests import send
 
 
 def metric(cluster: LocalCluster, node: str, series: str) -> float:
@@ -95,7 +95,8 @@ def test_member_that_missed_the_replacement_of_all_others_gives_working_advice(t
             wait_until(
                 "the advice", lambda: "n3 was offline while the membership changed" in cluster.log_tail("n3", 100)
             )
-            checks = status_of(cluster.url_of("n3"))["node"]["checks"]
+            status = wait_until("its HTTP API", lambda: status_or_none(cluster.url_of("n3")))
+            checks = status["node"]["checks"]
             assert [check["ok"] for check in checks if check["name"] == "members"] == [False]
             command = [*raftfs_command(), "-e", cluster.url_of("n3"), "doctor"]
             doctor = subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
