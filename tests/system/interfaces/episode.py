@@ -93,8 +93,7 @@ class Episode:
         if step.fault is None:
             running = _start(lambda: step.operation.run(self._patient, self.model))
         else:
-            # Cache the S3 key in the gateway, or the fault would mostly strike authentication, not the operation.
-            self._deployment.impatient.s3.list_buckets()
+            self._cache_s3_key()
             running = step.fault.inject(
                 self._deployment, lambda: _start(lambda: step.operation.run(self._impatient, self.model))
             )
@@ -107,6 +106,14 @@ class Episode:
         if step.fault is not None and (failure := as_unavailable(error)):
             return failure
         raise error
+
+    def _cache_s3_key(self) -> None:
+        """Without this, a fault would mostly strike authentication, not the operation."""
+        try:
+            self._deployment.impatient.s3.list_buckets()
+        except Exception as error:
+            if as_unavailable(error) is None:  # a busy machine can miss this gateway's short deadline without a fault
+                raise
 
     def _settle(self, predicted: Model, *, is_atomic: bool) -> bool:
         """Check the state after an unknown outcome. Return True if the operation has taken effect. Otherwise it still
