@@ -138,12 +138,16 @@ def test_long_names_are_cut_in_the_middle(
 ) -> None:
     names = [f"{LONG_NAME}v12.pdf", f"{LONG_NAME}v13.pdf"]
 
+    def measure(css: str, name: str) -> tuple[str, dict, str] | None:
+        element = phone.find(f"{css} bdi", name)  # each time, because a redraw replaces it
+        end = phone.chrome.execute_script(END_AFTER_ELLIPSIS, element)
+        return (end, element.rect, element.get_property("innerText")) if end else None
+
     def assert_cut_in_the_middle(css: str, name: str) -> None:
-        element = phone.find(f"{css} bdi", name)
-        end = phone.wait(f"a cut name in {css}", lambda: phone.chrome.execute_script(END_AFTER_ELLIPSIS, element))
+        end, box, text = phone.wait(f"a cut name in {css}", lambda: measure(css, name))
         assert name[-7:] in end, css
-        assert element.rect["x"] + element.rect["width"] <= 390, css
-        assert element.get_property("innerText") == name, css
+        assert box["x"] + box["width"] <= 390, css
+        assert text == name, css
 
     directory = f"{LONG_NAME}of 2026"
     client.write(f"/{directory}/{names[0]}", b"x", parents=True)
