@@ -84,10 +84,10 @@ def _group_of(case: str) -> Group:
     return next(group for group in GROUPS if case.startswith(group.paths))
 
 
-def slice_of_tree(tree_hash: str) -> int:
-    """Use the hash of a commit's files, which stays the same if the commit is reworded or squashed. Its position would
-    not do: if CI saw only every second commit, it could miss half of the slices."""
-    return int(tree_hash, 16) % len(SLICES)
+def slice_of_commit(position: int) -> int:
+    """Consecutive commits get consecutive slices. Keep the number of slices prime, so that all are also reached if CI
+    sees only every second or third commit."""
+    return position % len(SLICES)
 
 
 def commands_of(number: int) -> list[list[str]]:
@@ -112,6 +112,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [item for item in items if item.nodeid in selected]
 
 
+def _git(*arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).strip()
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.rotation", description="Run one slice of the deep tests.")
     parser.add_argument("slice", nargs="?", type=int, choices=SLICES, metavar="SLICE", help="default: that of HEAD")
@@ -123,7 +127,9 @@ def main() -> int:
         return 0
     number = arguments.slice
     if number is None:
-        number = slice_of_tree(subprocess.check_output(["git", "rev-parse", "HEAD^{tree}"], cwd=ROOT, text=True))
+        if _git("rev-parse", "--is-shallow-repository") == "true":
+            parser.error("a shallow clone lacks the position of its commit: run git fetch --unshallow, or name a slice")
+        number = slice_of_commit(int(_git("rev-list", "--count", "HEAD")))
     environment = os.environ | {"RAFTFS_TEST_SEED": "1", "RAFTFS_TEST_ALL": "1"}
     for program, *options in commands_of(number):
         print(f"slice {number}: {shlex.join([program, *options])}", flush=True)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 import subprocess
 import sys
 
 import pytest
 
-from tests.rotation import COLLECT_DEEP, EXCLUDED, SHARES, SLICES, commands_of, slice_of_tree
+from tests.rotation import COLLECT_DEEP, EXCLUDED, SHARES, SLICES, commands_of, slice_of_commit
 from tests.support.repository import ROOT
 
 
@@ -33,6 +32,6 @@ def test_every_deep_case_is_in_exactly_one_slice_unless_it_is_excluded() -> None
     assert sorted(collect(*arguments)) == slices[1]
 
 
-def test_every_slice_is_reached_if_ci_sees_only_some_commits() -> None:
-    commits = [hashlib.sha1(b"%d" % number).hexdigest() for number in range(0, 400 * len(SLICES), len(SLICES))]
-    assert {slice_of_tree(commit) for commit in commits} == set(SLICES)
+def test_slices_are_reached_in_turn_even_if_ci_sees_only_every_nth_commit() -> None:
+    for stride in range(1, len(SLICES)):
+        assert sorted(slice_of_commit(1000 + run * stride) for run in SLICES) == list(SLICES)
