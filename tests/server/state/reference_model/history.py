@@ -115,6 +115,12 @@ def _restored_revision(model: Model) -> int | None:
     return actual.stat.revision if actual.stat is not None and actual.code in (Code.CREATED, Code.REPLACED) else None
 
 
+def _may_precede_pruned_deletion(model: Model, names: Names, version: HistoryItem) -> bool:
+    """Return True if the version's file left the path in the pruned history, which no longer shows how."""
+    later = (tree.get(names) for tree in model.history[version.until : model.oldest + 1])
+    return any(node is None or node.identity != version.node.identity for node in later)
+
+
 def _restore_previous(
     model: Model, path: str, present: ModelEntry | None, remaining: Sequence[HistoryItem]
 ) -> Expected:
@@ -123,8 +129,10 @@ def _restore_previous(
     for one in remaining:
         if model.actual_code is Code.QUOTA_EXCEEDED and one.node is not None:
             check_quota(model.tree, model.quotas, names, (1, one.node.size))
-        nothing_came = model.actual_code is Code.OK and restored is None and one.node is None
-        if one.revision == restored or nothing_came or not model.may_be_pruned(one):
+        is_nothing_restored = model.actual_code is Code.OK and restored is None
+        if is_nothing_restored and (one.node is None or _may_precede_pruned_deletion(model, names, one)):
+            break
+        if one.revision == restored or not model.may_be_pruned(one):
             following = one
             break
     if following is not None and following.node is not None:
