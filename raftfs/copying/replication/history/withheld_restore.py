@@ -27,6 +27,7 @@ from raftfs.copying.replication.history.withheld_order import (
     TEMPORARY_MARKER_MS,
     Drop,
     Move,
+    Occurrence,
     Reinstate,
     ReleasedPath,
     Repair,
@@ -63,7 +64,8 @@ class _Journal(BaseModel):
     those that are being restored from the trash, each with the revision of its deletion."""
 
     buckets: dict[str, int] = Field(default_factory=dict)
-    released: dict[str, ReleasedPath] = Field(default_factory=dict)
+    # The fields of ReleasedPath, because pydantic 2.9 cannot handle a NamedTuple that contains models.
+    released: dict[str, tuple[list[WithheldEntry], list[Occurrence]]] = Field(default_factory=dict)
 
 
 async def restore_withheld(target: AsyncClient, path: StorePath = "/") -> int:
@@ -173,7 +175,7 @@ class _Restore:
             await self._restore_bucket(bucket)
         histories = await read_histories(self._client, list(group))
         for path, entries in group.items():
-            known = self._journal.released.get(path, ReleasedPath([], []))
+            known = ReleasedPath(*self._journal.released.get(path, ([], [])))
             self._journal.released[path] = known.extended(entries, histories[path])
         await self._save_journal()
 
@@ -192,7 +194,7 @@ class _Restore:
             previous = repairs
             repairs = {}
             for path, history in (await read_histories(self._client, pending, chunks=True)).items():
-                repair = plan_repair(self._journal.released[path], history)
+                repair = plan_repair(ReleasedPath(*self._journal.released[path]), history)
                 if repair is None:
                     self._finish(history)
                 elif isinstance(repair, Reinstate) and repair == previous.get(path):
@@ -207,7 +209,8 @@ class _Restore:
             self._fail(path, "its history keeps changing")
 
     def _finish(self, history: KeyHistory) -> None:
-        self._count += self._journal.released.pop(history.path).count_restored(history)
+        released = ReleasedPath(*self._journal.released.pop(history.path))
+        self._count += released.count_restored(history)
 
     def _fail(self, path: str, reason: str) -> None:
         log.error("%s is NOT restored completely: %s", path, reason)
