@@ -299,8 +299,9 @@ def setting_requests(bucket: str) -> dict[str, Request]:
         "ListBuckets": Request("GET", "/"),
         "HeadBucket": Request("HEAD", f"/{bucket}"),
         "GetBucketLocation": Request("GET", f"/{bucket}?location"),
-        "ListObjectsV2, bucket": Request("GET", f"/{bucket}?list-type=2&delimiter=%2F"),
-        "ListObjectVersions, bucket": Request("GET", f"/{bucket}?versions&max-keys=1"),
+        # A missing prefix lists the same keys, but on MinIO it matches no condition on s3:prefix, not even "*".
+        "ListObjectsV2, bucket": Request("GET", f"/{bucket}?list-type=2&delimiter=%2F&prefix="),
+        "ListObjectVersions, bucket": Request("GET", f"/{bucket}?versions&max-keys=1&prefix="),
         "PutBucketAcl": Request("PUT", f"/{bucket}?acl", "", {"x-amz-acl": "private"}),
         "GetBucketAcl": Request("GET", f"/{bucket}?acl"),
         "GetBucketPolicyStatus": Request("GET", f"/{bucket}?policyStatus"),
