@@ -17,7 +17,8 @@ PROJECT = ROOT / "pyproject.toml"
 
 
 @pytest.mark.parametrize(
-    ("library", "attribute", "version"), [("pydantic", "VERSION", "2.8.2"), ("aiohttp", "__version__", "3.13.3")]
+    ("library", "attribute", "version"),
+    [("pydantic", "VERSION", "2.8.2"), ("aiohttp", "__version__", "3.13.3"), ("msgspec", "__version__", "0.19.0")],
 )
 async def test_outdated_library_fails_startup_with_an_upgrade_hint(
     monkeypatch: pytest.MonkeyPatch, library: str, attribute: str, version: str

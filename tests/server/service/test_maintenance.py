@@ -266,6 +266,16 @@ async def test_malformed_chunk_requests_from_a_peer_are_rejected(tmp_path: Path,
         assert two.digests("n2") == set()
 
 
+async def test_each_chunk_of_a_batch_is_stored_with_exactly_its_bytes(tmp_path: Path) -> None:
+    chunks = {hash_chunk(data): data for data in (b"a" * 40_000, b"b" * 50_000)}
+    async with fake_cluster(tmp_path, count=2) as two:
+        await two.network.deliver("n1", "n2", "chunk.puts", msgspec.msgpack.encode(chunks))
+        for digest, data in chunks.items():
+            (file,) = tmp_path.rglob(f"*{digest.hex()[-32:]}")
+            assert file.stat().st_size == len(data)
+            assert file.read_bytes() == data
+
+
 async def test_copying_a_file_transfers_no_chunks(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     copies = 2 * len(three.digests("n1"))
