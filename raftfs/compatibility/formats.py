@@ -71,3 +71,4 @@ class Since:
     KEY_ROTATION: Final = 7  # a new secret for an ordinary key, which keeps its service accounts
     POLICY_RULES: Final = 7  # access policies that deny, or that depend on the user's name; grants with a wildcard
     STANDBY_PROTECTS_TAGS: Final = 7  # those of noncurrent versions; before, only access control did
+    LOCKS_AT_DIRECTORY: Final = 7  # a locked version at the path of a directory with object lock prevents its deletion

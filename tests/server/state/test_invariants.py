@@ -58,7 +58,7 @@ CORRUPTIONS = [
     ("`kept_below`", "UPDATE kept_below SET bytes = bytes + 1 WHERE path = '/'"),
     ("`kept_below`", "DELETE FROM kept_below WHERE path = '/b/d'"),
     ("`kept_below`", "INSERT INTO kept_below VALUES ('/other', 0, 0)"),
-    ("Each row lies below", "DELETE FROM lock_configuration"),
+    ("Each row lies at or below", "DELETE FROM lock_configuration"),
     ("Within a path, no two rows have the same position, and", "UPDATE locked_version SET since = 1"),
     ("Within a path, no two rows have the same position, and", "UPDATE locked_version SET until = NULL"),
     ("A current row", "UPDATE locked_version SET inode = 999"),

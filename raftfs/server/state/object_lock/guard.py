@@ -9,6 +9,7 @@ from functools import partial
 import msgspec
 
 from raftfs.common import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Result
@@ -153,6 +154,8 @@ class ObjectLockGuard:
     def _remove_locked_directories(self, handler: Handler, command: commands.Remove, directories: list[str]) -> Result:
         maximum = self._meta.rules.prune_rows_max
         rows = select_locked_rows(self._db, f"{BELOW_SQL} LIMIT :limit", top=command.path, limit=maximum + 1)
+        if self._meta.format >= Since.LOCKS_AT_DIRECTORY:  # an import can put versions at the directory's own path
+            rows += select_locked_rows(self._db, "path = :top LIMIT :limit", top=command.path, limit=maximum + 1)
         self._tree.count_searched_rows(len(rows))
         if len(rows) > maximum or any(self.versions.is_active(row.protection) for row in rows):
             raise Rejected(

@@ -29,9 +29,9 @@ from raftfs.server.state.version_tables.kept_versions import KeptRow, find_impor
 from raftfs.server.state.version_tables.version_ids import prune_delete_marker_ids, supports_version_ids
 
 INVARIANTS: Final = {
-    "Each row lies below a directory of `lock_configuration`.": """
+    "Each row lies at or below a directory of `lock_configuration`.": """
         SELECT id FROM locked_version l
-        WHERE NOT EXISTS (SELECT 1 FROM lock_configuration WHERE instr(l.path, path || '/') = 1)""",
+        WHERE NOT EXISTS (SELECT 1 FROM lock_configuration WHERE instr(l.path || '/', path || '/') = 1)""",
     "Within a path, no two rows have the same position, and at most one is current.": """
         SELECT path FROM locked_version GROUP BY path
         HAVING count(DISTINCT since) < count(*) OR count(*) - count(until) > 1""",

@@ -160,6 +160,17 @@ def test_imported_version_that_becomes_current_does_not_hide_an_older_locked_one
     assert [read_version(driver, KEY, each) for each in ("between", "oldest")] == [b"old", b"oldest"]
 
 
+def test_locked_version_at_the_path_of_the_locked_directory_prevents_its_deletion(driver):
+    versioned_bucket(driver)
+    must(driver, Transaction([], [MakeDirectory(KEY)], revision_floor=100))
+    must(driver, ConfigureObjectLock(KEY))
+    must(driver, with_id("held", CommitFile(KEY, 3, b"old", lock=HOLD, imported=Imported(1, 2, 50, 3))))
+    driver.assert_rejected(Remove(KEY, recursive=True), Code.OBJECT_LOCKED)
+    driver.assert_rejected(Forget(KEY, [], version_ids=["held"]), Code.OBJECT_LOCKED)
+    assert read_version(driver, KEY, "held") == b"old"
+    check_tables(driver.reader)
+
+
 def test_rules_count_from_the_original_times(driver, imported):
     driver.now_ms = 10 * DAY_MS
     recent = Imported(1, 2, position=12, ended_ms=driver.now_ms)
