@@ -27,6 +27,7 @@ _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 _SALTS: Final = re.compile(r"[0-9a-f]{16}")
 _RESULT: Final = re.compile(r"[a-z]+-[0-9]{1,15}")
 _REVISION: Final = re.compile(r"[0-9]{1,18}")
+_COUNTER_MAX: Final = 2**62  # beyond 64 bits, the node could no longer encode its status for its peers
 
 
 class LocalReadRoutes(RouteGroup):
@@ -107,13 +108,13 @@ class LocalReadRoutes(RouteGroup):
         for revision in revisions:
             self.service.files.holds.hold_for_gateway(int(revision))
         traffic = self.service.cluster.traffic
-        traffic.bytes_out += request.query.get("bytes")
+        traffic.bytes_out = min(traffic.bytes_out + request.query.get("bytes"), _COUNTER_MAX)
         for result in results:
             name, count = result.split("-")
             if name in totals:  # a newer gateway may have more
                 totals[name] += int(count)
             if name == "local":
-                traffic.reads += int(count)
+                traffic.reads = min(traffic.reads + int(count), _COUNTER_MAX)
         return Response(status=204)
 
 
