@@ -1,4 +1,4 @@
-"""What a gateway reports about its local reads becomes part of the status that a node sends to its peers."""
+"""A gateway's report of its local reads becomes part of the status that a node sends to its peers."""
 
 import pytest
 

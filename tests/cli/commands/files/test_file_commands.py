@@ -18,7 +18,7 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
-from tests.support.clusters import wait_until
+from tests.support.clusters import wait_caught_up, wait_until
 
 
 @pytest.fixture
@@ -313,15 +313,16 @@ def test_failed_preconditions_exit_as_conflict(raftfs: Raftfs, home: Path, top: 
     assert raftfs("rm", "--if-match", str(revision), f"{top}/a").code == exit_codes.CONFLICT
 
 
-def test_cat_accepts_revision_and_consistency_options(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_cat_accepts_revision_and_consistency_options(raftfs, cluster, home, top):
     (home / "a.txt").write_text("old")
     raftfs("put", "a.txt", f"{top}/a")
     revision = str(json.loads(raftfs("stat", "--json", f"{top}/a").out)["revision"])
     (home / "a.txt").write_text("new")
     raftfs("put", "a.txt", f"{top}/a")
     assert raftfs("cat", "--revision", revision, f"{top}/a").out == "old"
-    assert raftfs("cat", "--consistency", "bounded", "--max-staleness", "60", f"{top}/a").code == 0
-    assert raftfs("cat", "--consistency", "stale", f"{top}/a").out in ("old", "new")
+    wait_caught_up(cluster)  # any node may serve these reads, even one that has applied neither write
+    assert raftfs("cat", "--consistency", "bounded", "--max-staleness", "60", f"{top}/a").out == "new"
+    assert raftfs("cat", "--consistency", "stale", f"{top}/a").out == "new"
     assert raftfs("cat", "--consistency", "fresh", f"{top}/a").code == exit_codes.USAGE
 
 
