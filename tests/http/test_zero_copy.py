@@ -1,4 +1,4 @@
-"""Splicing a response from one socket to another."""
+"""Responses that bypass the transport: from memory or a file, or spliced from another socket."""
 
 from __future__ import annotations
 
@@ -8,15 +8,20 @@ import os
 import random
 import socket
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing
 from multiprocessing import get_context
+from urllib.parse import urlsplit
 
 import pytest
 
+from raftfs.common.http import HttpMetrics, HttpServer, Response
 from raftfs.common.http.connections.zero_copy import ZeroCopySender
 from raftfs.common.net.client_pace import ClientPace
-from raftfs.common.net.file_parts import Descriptor, SocketPart
+from raftfs.common.net.file_parts import Descriptor, MemoryPart, SocketPart
+from raftfs.errors import ChunkUnavailable
 from raftfs.limits import FAST_CLIENT_BYTES
 from tests.support.host_resources import skip_unsupported
+from tests.support.raw_http import request
 
 UNASSIGNED_UID = 65_123  # Debian reserves this range, so no other process shares the quota
 
@@ -55,3 +60,32 @@ def test_download_succeeds_when_others_have_used_up_the_pipe_quota() -> None:
     if received is None:
         pytest.skip("this machine has no reachable pipe quota (fs.pipe-user-pages-soft)")
     assert received == data
+
+
+class FailingDownload:
+    """Keeps its error and thus the server's frames, as a failed task does until the next garbage collection."""
+
+    has_audit_log = False
+    deadline_s = 60.0
+
+    def __init__(self):
+        self.metrics = HttpMetrics()
+        self.error = ChunkUnavailable("no member has the next chunk")
+
+    async def body(self):
+        yield b"first "
+        yield MemoryPart(memoryview(b"second"))
+        raise self.error
+
+    async def respond(self, request):
+        return Response(self.body(), headers={"Content-Length": "5000000"})
+
+
+async def test_failed_download_ends_its_connection():
+    async with HttpServer(FailingDownload(), "127.0.0.1:0", grace_s=0.1) as server:
+        reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(server.url).port)
+        with closing(writer):
+            writer.write(request("GET", "/v1/files/a"))
+            async with asyncio.timeout(30):
+                received = await reader.read()
+    assert received.endswith(b"\r\n\r\nfirst second")

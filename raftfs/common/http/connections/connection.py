@@ -596,6 +596,10 @@ class HttpConnection(asyncio.Protocol):
                     await self._drain(pace)
                     await asyncio.sleep(0)
                 sent += await sender.send(piece)
+        except BaseException:
+            if sender is not None:
+                sender.abort()
+            raise
         finally:
             if sender is not None and self._transport is not None:
                 self._transport.set_write_buffer_limits()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import os
+import socket
 import sys
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -57,6 +58,14 @@ class ZeroCopySender:
             raise
         except OSError as error:
             raise Unavailable(f"a chunk of the file is no longer readable: {error}") from error
+
+    def abort(self) -> None:
+        """End the connection after a failure. Aborting the transport is not enough: the error's traceback may keep the
+        duplicate of its socket open until the next garbage collection, and the client would wait that long."""
+        connection = socket.socket(fileno=self._socket.fd)
+        with suppress(OSError):  # the client has already disconnected
+            connection.shutdown(socket.SHUT_RDWR)
+        connection.detach()
 
     async def _relay(self, part: SocketPart) -> None:
         left = len(part)
