@@ -55,6 +55,9 @@ if sys.platform != "win32":
 # The default depends on the machine's cores. `RAFTFS_WORKERS=2 pytest` gives all frontends and gateways two workers.
 os.environ.setdefault("RAFTFS_WORKERS", "1")
 
+# Spawned processes import their test's module. The clone comes last, so that tox still tests the installed wheel.
+sys.path.append(str(TESTS_ROOT.parent))
+
 # With the default threshold, the garbage collector takes a quarter of the time that importing the tests needs.
 gc.set_threshold(20_000)
 
