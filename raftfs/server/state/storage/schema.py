@@ -460,11 +460,13 @@ def _reserve_checksum_space(sums: PageChecksums, path: Path, pages: int) -> None
 
 def close_writer(db: StateConnection, path: Path) -> None:
     """Close the writer's connection, leaving any part of the WAL that cannot be checkpointed."""
-    with suppress(OSError, CorruptData, *SQLITE_ERRORS):
-        checkpoint_wal(db, path, wait=False)
-    db.verifier.detach()
-    _close_without_checkpoint(db, path)
-    db.verifier.close()
+    try:
+        with suppress(OSError, CorruptData, *SQLITE_ERRORS):
+            checkpoint_wal(db, path, wait=False)
+    finally:  # if the garbage collector closed the connection, SQLite would checkpoint without the checksums
+        db.verifier.detach()
+        _close_without_checkpoint(db, path)
+        db.verifier.close()
 
 
 def _close_without_checkpoint(db: StateConnection, path: Path) -> None:
