@@ -68,7 +68,7 @@ class Site:
 
     async def connect(self) -> Connection:
         reader, writer = await asyncio.open_connection(urlsplit(self.url).hostname, urlsplit(self.url).port)
-        self._stack.callback(writer.transport.abort)
+        self._stack.callback(lambda: writer.transport.abort())  # keeps the writer, which warns if it is dropped open
         return reader, writer
 
     async def until_waiting(self, count: int) -> None:
