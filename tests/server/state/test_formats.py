@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
-from raftfs.errors import DataTooNew
-from raftfs.server.state import Reader, StateMachine, copy_database, min_format_for_command
+from raftfs.errors import CorruptData, DataTooNew
+from raftfs.server.state import Reader, StateMachine, copy_database, min_format_for_command, verify_offline_database
 from raftfs.server.state.commands import Code, Command, Envelope, MakeDirectory, SwitchFormat, encode
 from raftfs.server.state.tables.idempotency import load_stored_result
 from tests.server.state.driver import Driver
@@ -107,3 +107,16 @@ def test_database_of_a_newer_format_is_rejected(driver: Driver, opened: type) ->
     driver.close()
     with pytest.raises(DataTooNew, match=rf"state\.db has data format {FORMAT_VERSION + 1}.*install a release that"):
         opened(driver.path)
+
+
+@pytest.mark.parametrize("opened", [StateMachine, verify_offline_database])
+def test_flipped_bit_in_a_format_number_is_reported_as_corruption(driver, opened):
+    driver.close()
+    intact = driver.path.read_bytes()
+    for offset in (47, 60, 61, 62, 63):  # SQLite's schema format, and the data format
+        for bit in range(8):
+            corrupt = bytearray(intact)
+            corrupt[offset] ^= 1 << bit
+            driver.path.write_bytes(corrupt)
+            with pytest.raises(CorruptData, match=r"state\.db"):
+                opened(driver.path)

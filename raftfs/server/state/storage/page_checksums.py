@@ -134,6 +134,16 @@ class PageChecksums:
             self._verify_range(header.pages, header.pages, skipped)
         return not lost
 
+    def verify_first_page(self) -> None:
+        """Raise CorruptData if the page with SQLite's header has a checksum and does not match it. This drops SQLite's
+        locks, so this process must not go on using the database."""
+        try:
+            if self.has_no_checkpointed_pages():
+                return
+        except (OSError, CorruptData):  # a newer release may store its checksums differently
+            return
+        self._verify_range(1, 1, skipped=_superseded_pages(self._written_frame_headers(), 1))
+
     def _verify_range(self, start: int, last: int, skipped: set[int]) -> None:
         for first, found in self._compute_checksums(start, last):
             stored = self.read(first, len(found))

@@ -562,7 +562,9 @@ def _configure_and_init_database(db: sqlite3.Connection, version: int) -> None:
 
 
 def reject_newer_format(path: Path, version: int) -> None:
+    """Raise DataTooNew, or CorruptData if the format's number is the result of corruption."""
     if version > FORMAT_VERSION:
+        PageChecksums(path).verify_first_page()
         raise DataTooNew(
             f"{path} has data format {version}, but this release supports formats up to {FORMAT_VERSION}: install a "
             f"release that supports format {version}"
@@ -572,7 +574,7 @@ def reject_newer_format(path: Path, version: int) -> None:
 def _require_supported_format(db: sqlite3.Connection, path: Path) -> None:
     if _read_pragma(db, "application_id") != _APPLICATION_ID:
         raise CorruptData(f"{path} is not a raftfs state database")
-    found = active_format(db)
+    found = active_format(db) % 2**32  # SQLite reads it as signed, so a flipped bit can make it negative
     reject_newer_format(path, found)
     if UNDECIDED < found < FORMAT_VERSION_MIN:
         raise DataTooOld(
@@ -624,8 +626,8 @@ def translate_error_or_abort(path: Path, error: Exception) -> Exception:
             return OSError(errno.EIO, os.strerror(errno.EIO), str(path))
     if primary in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) and (verifier := find_verifier(path)) is not None:
         return verifier.report_and_wrap(CorruptData(f"{path} is corrupt: {error}"))
-    missing = "no such table" in str(error) or "no such column" in str(error)
-    if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or missing:
+    has_bad_schema = any(text in str(error) for text in ("no such table", "no such column", "unsupported file format"))
+    if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or has_bad_schema:
         return CorruptData(f"{path} is corrupt: {error}")
     return error
 
