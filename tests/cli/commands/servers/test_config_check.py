@@ -16,6 +16,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import NodeConfig
 from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.state import StateMachine
+from raftfs.server.state.storage.page_checksums import PageChecksums
 from raftfs_cli.main import run
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult
@@ -195,10 +196,10 @@ def test_data_of_a_newer_release_exits_as_incompatible_format(check: Check, tmp_
     assert int.from_bytes(data[60:64], "big") == FORMAT_VERSION
     data[60:64] = (FORMAT_VERSION + 1).to_bytes(4, "big")
     path.write_bytes(data)
-    assert (
-        check("node", "check", "--files", "--config", write_node_config(tmp_path)).code
-        == exit_codes.INCOMPATIBLE_FORMAT
-    )
+    command = ("node", "check", "--files", "--config", write_node_config(tmp_path))
+    assert "page 1, at offset 0, is corrupt" in check(*command).err
+    PageChecksums(path).create()  # as the newer release would have
+    assert check(*command).code == exit_codes.INCOMPATIBLE_FORMAT
 
 
 def test_frontend_check_accepts_valid_and_rejects_insecure_configs(check: Check, tmp_path: Path) -> None:
