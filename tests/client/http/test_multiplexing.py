@@ -35,6 +35,7 @@ class Member:
         self.multiplexed.append("Host" not in request.headers)
         self.keys.append(request.headers.get("Idempotency-Key") or request.spare_key)
         if request.target.endswith("/held") and self.multiplexed[-1]:
+            request.ticket.release()  # otherwise admission control delays the next requests by seconds
             self.held.release()
             await asyncio.Event().wait()
         if self.will_disconnect:
