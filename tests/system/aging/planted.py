@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from tests.system.aging.installation import Installation
 
 _DAY_S = 86_400
-_CPU_S_PER_LEAK = 0.002
+_PAUSE_S = 0.05  # short, or one pass more or less in a measurement would hide the growth
+_CPU_S_PER_LEAK = 0.0002
 
 
 def plant_leaks(installation: Installation) -> Callable[[int], None]:
@@ -35,7 +36,7 @@ def _leak() -> None:
     started_s = time.monotonic()
     leaked = []
     while True:
-        time.sleep(0.5)
+        time.sleep(_PAUSE_S)
         while len(leaked) < (time.monotonic() - started_s) / _DAY_S:
             leaked.append((os.urandom(2 * 1024**2), os.pipe()))
         busy_until_s = time.thread_time() + _CPU_S_PER_LEAK * len(leaked)  # like a periodic pass over all of it

@@ -34,6 +34,12 @@ _PRINTED_COLUMNS = 8
 _ERROR_LINE = re.compile(r"(?:\bERROR\b|\bCRITICAL\b|^Traceback).*", re.MULTILINE)
 _RESET_DURING_HANDSHAKE = re.compile(r"ERROR .* Fatal error on SSL protocol\n(?:\D.*\n){3,12}?.*the handler is closed")
 """What uvloop logs if a client has closed a new TLS connection before an overloaded server first reads from it."""
+_CANCELLED_HANDSHAKE = re.compile(
+    r"ERROR .* Future exception was never retrieved\n.*ConnectionResetError.*\nTraceback.*\n"
+    r".*uvloop/sslproto.*_on_handshake_complete"
+)
+"""uvloop logs this if a TLS connection attempt is cancelled just as the server closes it. A simulated night expires
+the timeouts of both sides at once."""
 
 
 class Run:
@@ -122,6 +128,7 @@ class Run:
     def judge_logs(self) -> None:
         for file in self._installation.log_files():
             text = _RESET_DURING_HANDSHAKE.sub("", file.read_text(errors="replace"))
+            text = _CANCELLED_HANDSHAKE.sub("", text)
             lines = _ERROR_LINE.findall(text)
             if lines:
                 self.findings.append(f"{len(lines)} errors in {file}, first: {lines[0]}")
