@@ -66,24 +66,24 @@ def _check_against_all_keys(db: sqlite3.Connection) -> int:
 @pytest.mark.sample(4)
 @pytest.mark.parametrize("is_versioned", [False, True])
 @pytest.mark.parametrize("number", range(len(_RULES)))
-def test_walk_finds_all_that_is_due(driver: Driver, number: int, is_versioned: bool) -> None:
+def test_walk_finds_all_that_is_due(checked_driver: Driver, number: int, is_versioned: bool) -> None:
     rng, due_keys = random.Random(2 * number + is_versioned), 0
 
     def path() -> str:
         return "/logs/" + "/".join(rng.choices(_NAMES, (5, 1, 1, 1, 1), k=rng.randint(1, 3)))
 
-    set_rule(driver, **_RULES[number])
+    set_rule(checked_driver, **_RULES[number])
     if is_versioned:
-        driver.do(SetMetadata("/logs", {"s3:versioning": "Enabled"}))
+        checked_driver.do(SetMetadata("/logs", {"s3:versioning": "Enabled"}))
     for pause_s in (0, 10, 0, DAY_S):
         for _ in range(40):
             put = CommitFile(path(), 1, b"x", parents=True)
             others = Remove(path(), recursive=True), Rename(path(), path(), parents=True), MakeDirectory(path())
-            driver.now_ms += 1000
-            driver.do(rng.choice([put, put, put, *others]))
-        wait(driver, pause_s)
-        due_keys += driver.reader.run_query(_check_against_all_keys)
-        run_pass(driver)
+            checked_driver.now_ms += 1000
+            checked_driver.do(rng.choice([put, put, put, *others]))
+        wait(checked_driver, pause_s)
+        due_keys += checked_driver.reader.run_query(_check_against_all_keys)
+        run_pass(checked_driver)
     assert due_keys
 
 

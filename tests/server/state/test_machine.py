@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +44,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state_applier import StateApplier
-from tests.server.state.driver import Driver, chunk
+from tests.server.state.driver import CheckedDriver, Driver, chunk
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first
 
@@ -121,13 +122,10 @@ def churn(seed: int, count: int) -> list[list[bytes]]:
 
 
 def apply_all(path: Path, entries: Sequence[Sequence[bytes]]) -> bytes:
-    machine = StateMachine(path, version=FORMAT_VERSION)
-    try:
-        for index, commands in enumerate(entries, 1):
-            machine.apply(index, 1, commands)
-        return machine.state_hash
-    finally:
-        machine.close()
+    with CheckedDriver(path, partial(StateMachine, version=FORMAT_VERSION)) as driver:
+        for commands in entries:
+            driver.apply_entry(*commands)
+        return driver.machine.state_hash
 
 
 def start_replay(state: Path, entries: Path) -> subprocess.Popen[str]:

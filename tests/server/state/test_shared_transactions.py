@@ -13,8 +13,9 @@ from raftfs.common.buckets import BucketConfiguration
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import StorageFull
 from raftfs.fault_injection.overrides import override
+from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.consensus import CommittedEntry
-from raftfs.server.state import StateMachine
+from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
@@ -86,7 +87,11 @@ def outcome(path: Path, apply: Callable, entries: list[CommittedEntry], rules: d
     formats = formats_with_rules(**rules)
     with closing(StateMachine(path, version=FORMAT_VERSION, formats=formats, packs=PackSizeLimits(256))) as machine:
         plant(machine)
-        results = list(apply(StateApplier(machine), entries))
+        results = []
+        with closing(Reader(path)) as reader:
+            for entry_results in apply(StateApplier(machine), entries):
+                results.append(entry_results)
+                check_tables(reader)
         assert all(result.code < Code.NOT_FOUND for result in results[0])
         return results, machine.recent_state_hashes, all_rows(path)
 

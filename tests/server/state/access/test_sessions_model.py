@@ -12,7 +12,7 @@ from raftfs.common import paths
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.rules import ROLES
-from tests.server.state.driver import Driver
+from tests.server.state.driver import CheckedDriver
 
 _PATHS = ("/", "/a", "/a/b", "/c")
 _SESSION_MS, _KEY_MS = 20_000, 60_000
@@ -72,7 +72,7 @@ class Model:
 @pytest.mark.parametrize("seed", range(3))
 def test_valid_tokens_and_their_permissions_match_the_model(tmp_path: Path, seed: int) -> None:
     rng, model, keys_seen = random.Random(seed), Model(), set()
-    with Driver(tmp_path / "state.db") as driver:
+    with CheckedDriver(tmp_path / "state.db") as driver:
         driver.do(c.SetSettings({"session_s": _SESSION_MS // 1000, "personal_key_s": _KEY_MS // 1000}))
         for _ in range(400):
             driver.now_ms += rng.choice((0, 0, 999, 4999))

@@ -11,6 +11,7 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
+from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, StateMachine, verify_offline_database
 from raftfs.server.state.commands import Forget, Prune, SetSettings
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
@@ -52,6 +53,7 @@ def assert_intact(path: Path, live: dict[str, bytes]) -> None:
     assert verify_offline_database(path) is not None
     with closing(StateMachine(path)), closing(Reader(path)) as reader:
         assert {name: reader.open(name).data for name in live} == live
+        check_tables(reader)
 
 
 @pytest.mark.parametrize("secure_delete", ["ON", "OFF"])

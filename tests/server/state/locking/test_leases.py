@@ -23,7 +23,7 @@ from raftfs.server.state.commands import (
     encode,
 )
 from raftfs.server.state.locking.leases import list_leases
-from tests.server.state.driver import Driver, open_test_machine
+from tests.server.state.driver import CheckedDriver, Driver, open_test_machine
 from tests.support.stages import seed_batches
 
 TTL_MS = 1_000
@@ -152,7 +152,7 @@ class LeaseScenario:
 
 
 def run_scenario(path: Path, open_machine: Callable[[Path], StateMachine], seed: int) -> None:
-    with Driver(path / f"{seed}.db", open_machine) as driver:
+    with CheckedDriver(path / f"{seed}.db", open_machine) as driver:
         scenario = LeaseScenario(driver, random.Random(seed))
         for _ in range(200):
             scenario.step()

@@ -102,10 +102,10 @@ def test_invalid_lock_requests_are_rejected(driver: Driver, wrong: dict[str, int
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_lock_ranges_match_a_per_byte_model(driver: Driver, seed: int) -> None:
+def test_lock_ranges_match_a_per_byte_model(checked_driver: Driver, seed: int) -> None:
     """The model records the owner and kind of the locks on each of 20 bytes."""
     draw = random.Random(seed)
-    owners = [(claim, owner) for claim in (lease(driver), lease(driver, "/other")) for owner in (1, 2)]
+    owners = [(claim, owner) for claim in (lease(checked_driver), lease(checked_driver, "/other")) for owner in (1, 2)]
     model: dict[int, dict[tuple[str, int], str]] = {offset: {} for offset in range(20)}
     for _ in range(100):
         (claim, owner), kind = draw.choice(owners), draw.choice(["read", "write", "none"])
@@ -119,15 +119,15 @@ def test_lock_ranges_match_a_per_byte_model(driver: Driver, seed: int) -> None:
         ]
         command = SetFileLock("/f", claim, owner, kind, start, stop)
         if conflicts:
-            driver.assert_rejected(command, Code.LEASE_HELD)
+            checked_driver.assert_rejected(command, Code.LEASE_HELD)
             continue
-        assert driver.do(command).code is Code.OK
+        assert checked_driver.do(command).code is Code.OK
         for offset in range(start, stop):
             model[offset].pop(me, None)
             if kind != "none":
                 model[offset][me] = kind
         seen: dict[int, dict[tuple[str, int], str]] = {offset: {} for offset in range(20)}
-        for first, last, held, number, name in locks(driver):
+        for first, last, held, number, name in locks(checked_driver):
             for offset in range(first, last):
                 assert (name, number) not in seen[offset]
                 seen[offset][name, number] = held

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename, SetMetadata
-from tests.server.state.driver import Driver
+from tests.server.state.driver import CheckedDriver, Driver
 
 NAMES = st.text("a-/0\u00e9", min_size=1, max_size=3).filter(lambda name: "/" not in name)
 PATHS = st.lists(NAMES, min_size=1, max_size=4).map("/".join)
@@ -35,7 +35,7 @@ def sorted_keys(files: set[str], empty: set[str]) -> list[str]:
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
-    with Driver(tmp_path_factory.mktemp("keys") / "state.db") as driver:
+    with CheckedDriver(tmp_path_factory.mktemp("keys") / "state.db") as driver:
         yield driver
 
 

@@ -34,7 +34,7 @@ from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.packs import PackLocation
 from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.tables.patches import read_content
-from tests.server.state.driver import Driver
+from tests.server.state.driver import CheckedDriver, Driver
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first
 
@@ -87,26 +87,25 @@ def random_entry(rng: random.Random, index: int) -> list[bytes]:
 def test_node_with_packs_has_the_same_state_as_a_node_without(tmp_path: Path, seed: int) -> None:
     """This holds across restarts, checkpoints and repacking, even with very small packs."""
     rng = random.Random(seed)
-    paths = [tmp_path / "rows", tmp_path / "packs"]
     settings = encode(Envelope(SetSettings({"history_age_s": 5, "history_versions": 2}), 1))
-    rows, packed = open_machine(paths[0], NO_PACKS), open_machine(paths[1])
-    assert rows.apply(1, 1, [settings]) == packed.apply(1, 1, [settings])
-    for index in range(2, 200):
-        entry = random_entry(rng, index)
-        assert rows.apply(index, 1, entry) == packed.apply(index, 1, entry)
-        assert rows.state_hash == packed.state_hash
-        for _ in range(rng.randint(0, 3)):
-            packed.reclaim_disk_space(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
-        if rng.random() < 0.05:
-            packed.checkpoint()
-        if rng.random() < 0.05:
-            packed.close()
-            packed = open_machine(paths[1])
-        if index % 20 == 0:
-            assert list(dump_rows(paths[0])) == list(dump_rows(paths[1]))
-    assert pack_locations(paths[1])
-    rows.close()
-    packed.close()
+    with (
+        Driver(tmp_path / "rows", partial(open_machine, sizes=NO_PACKS)) as rows,
+        CheckedDriver(tmp_path / "packs", open_machine) as packed,
+    ):
+        assert rows.apply_entry(settings) == packed.apply_entry(settings)
+        for index in range(2, 200):
+            entry = random_entry(rng, index)
+            assert rows.apply_entry(*entry) == packed.apply_entry(*entry)
+            assert rows.machine.state_hash == packed.machine.state_hash
+            for _ in range(rng.randint(0, 3)):
+                packed.machine.reclaim_disk_space(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
+            if rng.random() < 0.05:
+                packed.machine.checkpoint()
+            if rng.random() < 0.05:
+                packed.reopen()
+            if index % 20 == 0:
+                assert list(dump_rows(rows.path)) == list(dump_rows(packed.path))
+        assert pack_locations(packed.path)
 
 
 @pytest.mark.parametrize("lost", ["all", "the end", "a sector"])
