@@ -44,13 +44,19 @@ async def running_listener(ca: Path, **limits: object) -> AsyncIterator[tuple[Tl
         await listener.wait_closed()
 
 
+async def close_tls(writer: asyncio.StreamWriter) -> None:
+    """A TLS shutdown takes a round trip. If the event loop ends before that, the socket leaks into a later test."""
+    writer.close()
+    await writer.wait_closed()
+
+
 async def echo_succeeds(port: int) -> bool:
     reader, writer = await asyncio.open_connection(
         "127.0.0.1", port, ssl=unverified_context(), server_hostname="server"
     )
     writer.write(b"hi")
     response = await reader.readexactly(2)
-    writer.close()
+    await close_tls(writer)
     return response == b"hi"
 
 
@@ -62,7 +68,7 @@ async def test_connection_with_small_buffers_carries_data_and_reports_a_failed_h
         data = os.urandom(3_000_000)
         writer.write(data)
         assert await reader.readexactly(len(data)) == data
-        writer.close()
+        await close_tls(writer)
         assert listener.rejected_count == 1
 
 
@@ -136,7 +142,7 @@ async def test_old_versions_of_tls_are_not_offered(tmp_path: Path) -> None:
         for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
             context = unverified_context(version=version)
             _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="server")
-            writer.close()
+            await close_tls(writer)
 
 
 async def allows_renegotiation(port: int, openssl: str) -> bool:
