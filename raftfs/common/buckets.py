@@ -30,6 +30,8 @@ SETTING_KEYS: Final[Mapping[str, str]] = {
 }
 """Maps each field of ``BucketConfiguration`` to its key."""
 RESERVED_KEYS: Final = frozenset({TOGGLES_KEY, *SETTING_KEYS.values()})
+CREATION_MARK: Final[Mapping[str, str]] = {"s3:bucket": "created"}
+"""The metadata of a directory that was created as a bucket, which a failback looks for. It is not a reserved key."""
 
 _NOTHING_BLOCKED: Final = "off"
 _REVISION_DIGITS_MAX: Final = 18

@@ -95,16 +95,21 @@ class CommandAuthorizer:
         for condition in command.conditions:
             yield required_actions.EXISTENCE, condition.path
         created = None  # the preceding operation, if it makes a directory
+        marks = dict[str, commands.SetMetadata]()  # by the paths of the new buckets
         for operation in command.operations:
             match operation:
                 case commands.ConfigureBucket() if created and created.path == operation.path and not created.exist_ok:
                     yield required_actions.to_configure(operation.names, is_new_bucket=True), operation.path
+                case commands.SetMetadata() if operation == marks.get(operation.path):
+                    yield "create-bucket", operation.path
                 case commands.SetMetadata() if created and created.path == operation.path:
                     needed = required_actions.to_set_metadata(operation)
                     yield from self._permissions_for_directory(needed, operation.path)
                 case _:
                     yield from self._required_permissions(operation)
             created = operation if isinstance(operation, commands.MakeDirectory) else None
+            if created and not created.exist_ok and buckets.is_bucket_path(created.path):
+                marks[created.path] = commands.SetMetadata(created.path, {**buckets.CREATION_MARK})
 
     def _permissions_to_make_directory(self, command: commands.MakeDirectory) -> Iterator[_Permission]:
         if not buckets.is_bucket_path(command.path):

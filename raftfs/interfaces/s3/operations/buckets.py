@@ -10,7 +10,7 @@ from raftfs import errors, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.transactions import Transaction
 from raftfs.common import paths, permissions
-from raftfs.common.buckets import ObjectOwnership, bucket_of
+from raftfs.common.buckets import CREATION_MARK, ObjectOwnership, bucket_of
 from raftfs.common.http import Response
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3 import cors
@@ -131,12 +131,21 @@ async def create_bucket(call: S3Call) -> Response:
 
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
+    try:
+        await _commit_directory(call, settings, wants_lock=wants_lock, is_marked=True)
+    except errors.Forbidden:  # up to release 0.4.0, a node requires the action "put" for the mark
+        await _commit_directory(call, settings, wants_lock=wants_lock, is_marked=False)
+
+
+async def _commit_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool, is_marked: bool) -> None:
     changes = Transaction()
     changes.mkdir(call.bucket_path)
     if settings and await call.store.supports_public_versions():  # the same data format has typed settings
         changes.configure_bucket(call.bucket, **settings)
     elif settings:
         changes.set_metadata(call.bucket_path, legacy.settings_as_metadata(settings))
+    if is_marked:
+        changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
     await call.store.commit(changes)

@@ -33,6 +33,7 @@ from raftfs.server.state.commands import (
     MakeDirectory,
     Operation,
     Remove,
+    SetMetadata,
     Share,
     ShareRevoke,
     Transaction,
@@ -99,6 +100,7 @@ class BucketRoutes(RouteGroup):
         steps: list[Operation] = [MakeDirectory(path)]
         if body.setting_names:
             steps.append(configure_command(path, body, None))
+        steps.append(SetMetadata(path, {**buckets.CREATION_MARK}))
         if body.object_lock is not None:
             steps.append(object_lock_configuration_command(path, body.object_lock))
 

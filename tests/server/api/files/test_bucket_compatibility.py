@@ -27,6 +27,7 @@ async def test_format_5_gets_metadata_writes_and_doctor_names_its_buckets_after_
             assert (await api("PATCH", "buckets/docs", {"versioning": "Suspended"}, Idempotency_Key="k"))[0] == 200
         await fs.set_bucket("docs", tags=None, public_access_block=PublicAccessBlock())
         assert (await fs.stat("/docs")).metadata == {
+            "s3:bucket": "created",
             "s3:versioning": "Suspended",
             "s3:versioned": f"0 {created.revision}",
             "s3:public-access-block": "off",
