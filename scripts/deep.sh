@@ -13,7 +13,7 @@ searches() { # all tests marked `deep` that no other part runs, with new random 
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
         --ignore tests/replication/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
-        --ignore tests/docs/test_documents.py "$@"
+        --ignore tests/system/client_faults --ignore tests/docs/test_documents.py "$@"
 }
 
 run_part() {
@@ -69,7 +69,12 @@ aging() { # a simulated year, and leaks that its verdict must find
     "$bin/python" -m tests.system.aging --days 365 && "$bin/python" -m pytest -m deep tests/system/aging
 }
 
-syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20; }
+syncs() { # clients that are killed, lose power or run out of space; the model of the two-way sync
+    [ -c /dev/fuse ] || modprobe fuse
+    "$bin/python" -m tests.system.client_faults --minutes 3 &&
+        "$bin/python" -m pytest -m deep --numprocesses 2 tests/system/client_faults &&
+        "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20
+}
 
 machines() { scripts/clients.sh && "$bin/python" -m tests.deploy; }
 

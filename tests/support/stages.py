@@ -53,6 +53,7 @@ STAGES = {
         "fsspec/",
         "mount/",
         "replication/",
+        "system/client_faults/",
         "system/corruption/",
         "system/faults/",
         "system/install/",

@@ -1,0 +1,1 @@
+"""One module for each command under test. The parent package describes what a scenario provides."""
