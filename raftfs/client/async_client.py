@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import IO
 
 from raftfs import limits
-from raftfs.client.api import transfer
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.omissions import Omissions, OnUnreadable, deferring_local_errors
 from raftfs.client.api.transfer import OnError, TreeSummary
+from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
 from raftfs.client.http import encoding
@@ -20,6 +20,7 @@ from raftfs.client.http.body import open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.local import durability, stored_links
 from raftfs.client.local import names as local_names
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import StrPath
@@ -93,7 +94,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         """Upload a local file (a path or a binary file object) to the path ``remote``, and return the new entry.
 
         A pipe or device is read until end of file. If a file grows during the upload, only its original length is
-        uploaded. The executable bit is stored as metadata, and ``get`` restores it.
+        uploaded. The mode of an executable or private file is stored as metadata, and ``get`` restores it.
 
         An upload larger than 1 MiB resumes from the last durable byte after a connection failure. If ``local`` is a
         path and the process is killed, the next ``put`` of the unchanged file to the same ``remote`` also resumes.
@@ -135,8 +136,9 @@ class AsyncClient(FileTransferMixin, Namespaces):
         name), or a binary file object.
 
         All bytes come from the same version, even if the download resumes after a connection failure. An existing local
-        file is replaced only when the download is complete, and keeps its mode; a failed download leaves it unchanged.
-        Symbolic links are followed. A pipe or device receives the data as it arrives.
+        file is replaced only when the download is complete and on disk; a failed download leaves it unchanged. Its mode
+        is never widened. Your own symbolic links are followed, and a link in the store raises OSError. A pipe or device
+        receives the data as it arrives.
 
         Here and in the other methods that write local files, a ``local`` that looks remote, such as ``s3://bucket/a``
         or ``host:a``, raises InvalidPath. Start it with ``./`` or make it absolute to use it literally.
@@ -155,7 +157,10 @@ class AsyncClient(FileTransferMixin, Namespaces):
             tally = Tally(report, None, 1)
             with adding_hints_to_errors(is_a_directory="use get_tree to download a directory"):
                 async with enforce_call_timeout(timeout):
-                    return await self._download_file(name, target, query, tally, timeout)
+                    size = await self._download_file(name, target, query, tally, timeout)
+        if isinstance(target, Path):
+            await asyncio.to_thread(durability.flush_names, [target])
+        return size
 
     async def put_tree(
         self,
@@ -169,9 +174,9 @@ class AsyncClient(FileTransferMixin, Namespaces):
     ) -> TreeSummary:
         """Upload a local directory recursively to the directory ``remote``, which is created if necessary.
 
-        Existing files with the same names are replaced; other files are kept. Symbolic links are followed. A local
-        file that cannot be read is left out, and its error is raised once all other files are uploaded. An error from
-        the cluster stops the transfer; files that were already uploaded remain in the store.
+        Existing files with the same names are replaced; other files are kept. Symbolic links are followed, except those
+        that came from the store. A local file that cannot be read is left out, and its error is raised once all other
+        files are uploaded. An error from the cluster stops the transfer; files that were already uploaded remain.
 
         - ``concurrency``: the number of files uploaded in parallel.
         - ``on_error``: a function called with the path and the error for each local file or directory that cannot be
@@ -181,14 +186,16 @@ class AsyncClient(FileTransferMixin, Namespaces):
         store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
         top = paths.normalize_target(remote)
-        tree = await asyncio.to_thread(transfer.scan_local_tree, Path(local), top)
+        tree = await tree_upload.scan_for_upload(self, Path(local), top)
         with deferring_local_errors(on_error) as report_error:
             for path, error in tree.rejected:
                 report_error(path, error)
             with progress_reporter(progress, top) as report:
+                await tree_upload.create_directories(self, tree.restricted_directories)
                 if top != paths.ROOT:
                     await self.mkdir(top, parents=True, exist_ok=True)
                 sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
+                sent |= await tree_upload.upload_links(self, tree.links, ack, report_error, {})
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def get_tree(
@@ -209,7 +216,8 @@ class AsyncClient(FileTransferMixin, Namespaces):
         history, has no intact replica, cannot be written or replaced locally, or has a name that is invalid or collides
         on the local file system, as ``a`` and ``A`` do on macOS and Windows. ``on_error`` is then called with its path
         in the store and the error; without that, the first error is raised once all other files are downloaded. Any
-        other error, including a full local disk, stops the transfer.
+        other error, including a full local disk, stops the transfer. A stored symbolic link is recreated if it stays
+        inside the directory, and is otherwise left out.
 
         Raises NotFound, NotADirectory, OSError, and InvalidPath for such a name.
         """
@@ -221,4 +229,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
 
 def _download_destination(local: StrPath, remote: str) -> Path:
     path = remote_spellings.require_local_destination(local)
-    return local_names.safe_local_path(path, paths.split(remote)[1]) if path.is_dir() else path
+    if path.is_dir():
+        path = local_names.safe_local_path(path, paths.split(remote)[1])
+    stored_links.reject_created_links(path.parent)
+    return path

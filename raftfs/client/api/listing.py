@@ -16,6 +16,7 @@ from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
 from raftfs.client.iterators import BatchIterator, flatten_batches
+from raftfs.client.local import modes
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
@@ -23,7 +24,16 @@ from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
+from raftfs.errors import (
+    Forbidden,
+    InvalidPath,
+    InvalidRequest,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    Unauthorized,
+)
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 
 if TYPE_CHECKING:
@@ -127,6 +137,22 @@ class ListingMixin(BaseClientMixin):
             return await self.stat(path, **options)
         except (NotFound, NotADirectory):
             return None
+
+    async def _stat_if_permitted(self, path: StorePath, **options: Any) -> Entry | None:
+        try:
+            return await self._stat_or_none(path, **options)
+        except (Forbidden, Unauthorized):  # a client may be permitted to write a path, but not to read it
+            return None
+
+    async def _mode_metadata(self, path: str, mode: int, is_new: bool, timeout: float | None = None) -> dict[str, str]:
+        """Return the metadata for uploading a local file with this ``st_mode`` to ``path``."""
+        replaced = None
+        if mode and modes.is_restricted(mode) and not is_new:
+            try:
+                replaced = await self._stat_or_none(path, timeout=timeout)
+            except (Forbidden, Unauthorized):  # the file that it replaces may be private
+                mode &= ~0o077
+        return modes.metadata_for_upload(mode, None if replaced is None else replaced.metadata)
 
     async def list_page(
         self,

@@ -14,11 +14,11 @@ import msgspec
 
 from raftfs import limits
 from raftfs.client.api import transfer
-from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
+from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
@@ -321,7 +321,7 @@ class Transaction:
         self._add_operation(ObjectLockOperation, path=path, mode=mode, days=days, years=years)
 
 
-class TransactionMixin(BaseClientMixin):
+class TransactionMixin(ListingMixin):
     @asynccontextmanager
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
@@ -368,6 +368,7 @@ class TransactionMixin(BaseClientMixin):
             authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
             revision_floor=asked.revision_floor or None,
         )  # fmt: skip
+        request = request.model_copy(update={"operations": await self._add_local_modes(asked, timeout)})
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         async with ContentStager(self._transport) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
@@ -379,6 +380,17 @@ class TransactionMixin(BaseClientMixin):
             compositions = [one for one in request.operations if isinstance(one, ComposeOperation)]
             asked.result = await send_compositions(self, compositions, send)
         return asked.result
+
+    async def _add_local_modes(self, asked: Transaction, timeout: float | None) -> list[Operation]:
+        """Return the operations, with the mode of its local file in the metadata of each ``put``."""
+        operations = list(asked.operations)
+        for number, body in asked.bodies.items():
+            write = operations[number]
+            if isinstance(body, Path) and isinstance(write, WriteOperation):
+                mode = (await asyncio.to_thread(os.stat, body)).st_mode
+                metadata = await self._mode_metadata(write.path, mode, write.if_absent, timeout)
+                operations[number] = write.model_copy(update={"metadata": metadata | write.metadata})
+        return operations
 
 
 def _to_seekable_body(data: Any) -> SeekableBody:
@@ -395,7 +407,7 @@ async def _inline_or_stage_contents(
 ) -> list[Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
     # ``send_compositions`` may replace the parts, which must not affect a later commit of the same transaction.
-    operations = [one.model_copy() if isinstance(one, ComposeOperation) else one for one in tx.operations]
+    operations = [one.model_copy() if isinstance(one, ComposeOperation) else one for one in request.operations]
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
     # The space left in the request for inline contents, after reserving an upload reference for each content.
     free_bytes = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(tx.bodies) * _UPLOAD_REF_BYTES

@@ -7,9 +7,10 @@ is transferred individually, which also raises any error specific to that file.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import stat as stat_flags
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,10 +20,11 @@ from raftfs import limits
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
-from raftfs.client.local.files import DownloadTargetOpener, MayReplace
+from raftfs.client.local import modes
+from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads
+from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
-from raftfs.common.disk.file_attributes import is_executable
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     AlreadyExists,
@@ -133,7 +135,7 @@ class BothSummary:
 
 
 MetadataFromStat: TypeAlias = Callable[[os.stat_result], dict[str, str]]
-"""Returns the metadata to store with a local file, such as its mode."""
+"""Returns the metadata to store with a local file besides its mode, such as its mtime."""
 
 OnError: TypeAlias = Callable[[Path, Exception], object]
 """Called with a local path that cannot be uploaded, and the error."""
@@ -145,10 +147,16 @@ class ScannedLocalTree:
     empty_directories: list[str]  # as paths in the store
     rejected: list[tuple[Path, Exception]]  # local paths that cannot be uploaded, each with the reason
     directory_count: int  # including the top directory
+    links: list[LocalFile] = field(default_factory=list)  # symbolic links that are to be stored as links
+    followed_links: list[str] = field(default_factory=list)  # all others, as paths in the store
+    restricted_directories: dict[str, dict[str, str]] = field(default_factory=dict)  # their metadata, by stored path
 
 
-def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None) -> ScannedLocalTree:
-    """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed.
+def scan_local_tree(
+    top: Path, target: str, excluded: ExcludeRules | None = None, stored_links: Container[str] = ()
+) -> ScannedLocalTree:
+    """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed, unless
+    a download has created them, or their paths in the store are among ``stored_links``.
 
     Symbolic link loops, broken links, special files, names that are invalid in the store and unreadable directories are
     listed as ``rejected``. Raises OSError if ``top`` itself is unreadable.
@@ -173,11 +181,20 @@ def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None
         if excluded:
             names = [name for name in names if not excluded.excludes_local_path(directory / name, top)]
         tree.directory_count += 1
+        if metadata := modes.metadata_for_directory(status.st_mode):
+            tree.restricted_directories[remote] = metadata
         if not names and directory is not top:
             tree.empty_directories.append(remote)
         for name in names:
             try:
-                child, info = paths.normalize(paths.join(remote, name)), os.stat(directory / name)
+                child = paths.normalize(paths.join(remote, name))
+                info = os.lstat(directory / name)
+                if stat_flags.S_ISLNK(info.st_mode):
+                    if child in stored_links or is_created_link(directory / name):
+                        tree.links.append((directory / name, child, info.st_size))
+                        continue
+                    tree.followed_links.append(child)
+                    info = os.stat(directory / name)
                 if stat_flags.S_ISDIR(info.st_mode):
                     pending.append((directory / name, child, ancestors | {identity}))
                 elif stat_flags.S_ISREG(info.st_mode):
@@ -206,10 +223,15 @@ async def save_download_to_path(
     may_replace: MayReplace | None = None,
 ) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
-    with DownloadTargetOpener(
-        local, is_executable=download.pinned.is_executable, changed_ns=changed_ns, may_replace=may_replace
-    ) as opener:
+    mode = download.pinned.mode
+    with DownloadTargetOpener(local, stored_mode=mode, changed_ns=changed_ns, may_replace=may_replace) as opener:
         target = await asyncio.to_thread(opener.open_target)
+        if stat_flags.S_ISLNK(mode or 0) and target.temporary is not None:
+            raise OSError(
+                errno.EINVAL,
+                "not written, because the source is a symbolic link: download its directory, or its target, which "
+                "`raftfs cat` prints",
+            )
         with target.file:
             await save_download_to_file(download, target.file, on_progress)
         await run_in_thread(target.finish)
@@ -318,15 +340,15 @@ def export_page_size_for(sizes: list[int]) -> int:
     return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
 
 
-def read_small_files(files: list[LocalFile], get_metadata: MetadataFromStat) -> dict[str, tuple[bytes, dict[str, str]]]:
-    """Return the contents and metadata of each readable file that can be batched, by store path. Blocks briefly."""
+def read_small_files(files: list[LocalFile]) -> dict[str, tuple[bytes, os.stat_result]]:
+    """Return the contents and status of each readable file that can be batched, by store path. Blocks briefly."""
     contents = {}
     for path, name, _ in files:
         with suppress(OSError, InvalidRequest):
-            metadata = get_metadata(os.stat(path))
+            status = os.stat(path)
             data = read_if_small(path)
             if data is not None:
-                contents[name] = data, metadata
+                contents[name] = data, status
     return contents
 
 
@@ -339,22 +361,31 @@ def write_small_files(
     """Write the files whose contents are inline in ``entries``, and return the path and size of each written file.
 
     ``changed_ns``: the modification times, by store path. Targets that are pipes, devices or other special files are
-    skipped, because writing to them may block. So are files that cannot be written.
+    skipped, because writing to them may block. So are stored links, and files that cannot be written.
     """
-    saved = []
+    written: list[tuple[TreeEntry, DownloadTarget]] = []
     for entry in entries:
         local = local_path(entry.path)
-        if os.path.exists(local) and not os.path.isfile(local):
+        mode = modes.stored_mode(entry.metadata, entry.content_type)
+        if stat_flags.S_ISLNK(mode or 0) or (os.path.exists(local) and not os.path.isfile(local)):
             continue
-        data = entry.data or b""
         time_ns = changed_ns.get(entry.path)
-        opener = DownloadTargetOpener(
-            local, is_executable=is_executable(entry.metadata), changed_ns=time_ns, may_replace=may_replace
-        )
+        opener = DownloadTargetOpener(local, stored_mode=mode, changed_ns=time_ns, may_replace=may_replace)
         with suppress(OSError), opener:
             target = opener.open_target()
             with target.file:
-                _write_all(target.file, [data])
-            target.finish()
-            saved.append((entry.path, len(data)))
-    return saved
+                _write_all(target.file, [entry.data or b""])
+            written.append((entry, target))
+    saved: dict[str, int] = {}
+    try:
+        with suppress(OSError):
+            flush_downloads(target for _, target in written)
+            for entry, target in written:
+                with suppress(OSError):
+                    target.install()
+                    saved[entry.path] = entry.size
+    finally:
+        for entry, target in written:
+            if entry.path not in saved:
+                target.discard()
+    return list(saved.items())

@@ -23,9 +23,10 @@ from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import UNAVAILABLE_REASON, CallDeadline
 from raftfs.client.http.transport import Transport
+from raftfs.client.local.modes import stored_mode
 from raftfs.client.options import check_duration
 from raftfs.common import paths
-from raftfs.common.disk.file_attributes import MODE, is_executable
+from raftfs.common.disk.file_attributes import MODE
 from raftfs.common.net.buffers import new_bytes_writer
 from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
@@ -52,7 +53,7 @@ class PinnedVersion:
     size: int  # in bytes
     etag: str
     revision: StoreRevision  # the store revision at which the version is read
-    is_executable: bool = False  # according to its metadata
+    mode: int | None = None  # its ``st_mode``, if it has one
 
 
 class Download:
@@ -303,8 +304,8 @@ def _version_from_headers(
     revision = (
         StoreRevision(int(query["revision"])) if "revision" in query else responses.parse_store_revision(headers, url)
     )
-    executable = is_executable({MODE: headers.get(_MODE_HEADER, "")})
-    return PinnedVersion(target, query, size, responses.parse_etag(headers, url), revision, executable)
+    mode = stored_mode({MODE: headers.get(_MODE_HEADER, "")}, headers.get("Content-Type"))
+    return PinnedVersion(target, query, size, responses.parse_etag(headers, url), revision, mode)
 
 
 def _parse_content_range(headers: Mapping[str, str], url: str) -> tuple[int, int, int]:

@@ -3,7 +3,7 @@
 Some paths name a file descriptor of this process: /dev/stdin, /dev/stdout, or /dev/fd/63 for a shell's ``<(...)``. The
 descriptor is used directly: reopening the path would fail for a socket, and truncate the file in ``>> log``.
 
-A completed download replaces a regular file atomically and preserves its permissions. A file that a rename cannot
+A completed download is flushed to disk, and then replaces a regular file atomically. A file that a rename cannot
 replace, such as a mount point, is overwritten at the end instead, except on Windows. Pipes and devices receive data as
 it arrives.
 """
@@ -13,21 +13,21 @@ from __future__ import annotations
 import errno
 import io
 import os
-import secrets
-import shutil
 import stat as stat_flags
 import sys
 import tempfile
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Final, Literal, Self, TypeAlias
 
-from raftfs.client.local.temporary_files import mark_in_use
-from raftfs.common.disk import portability
+from raftfs.client.local import durability, modes
+from raftfs.client.local.stored_links import is_created_link
+from raftfs.client.local.temporary_files import mark_in_use, new_partial_path
+from raftfs.common.disk import fsync, portability
 from raftfs.errors import RaftfsError
 from raftfs.limits import CLIENT_BLOCK_BYTES
 
@@ -35,6 +35,7 @@ _SYMLINK_DEPTH_MAX: Final = 40
 _CANNOT_RENAME_ERRNOS: Final = frozenset(
     (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EXDEV, errno.ENOENT)
 )
+_ACL_XATTR: Final = "system.posix_acl_access"
 _CAPABILITIES_XATTR: Final = "security.capability"  # a program's capabilities must not pass to its replacement
 
 MayReplace: TypeAlias = Callable[[Path], bool]
@@ -50,26 +51,35 @@ class DownloadTarget:
     mtime_ns: int | None = None  # the modification time to set; None for the current time
     mode: int | None = None  # the mode to set in ``finish``; None if it is already set
     may_finish: Callable[[], bool] | None = None  # see ``MayReplace``
+    stored_mode: int | None = None  # the mode of the file in the store
 
     def finish(self) -> None:
-        """Move the file into place. Call this after all data is written and ``file`` is closed. Raises OSError."""
-        if self.temporary is None:
-            return
-        if self.may_finish is not None and not self.may_finish():
-            self.temporary.unlink()
-            return
+        """Flush the file and move it into place. Call this after all data is written and ``file`` is closed. The name
+        is durable only once the caller has flushed the directory. Raises OSError."""
+        flush_downloads([self])
+        self.install()
+
+    def set_attributes(self) -> None:
+        assert self.temporary is not None
         if self.mtime_ns is not None:
             os.utime(self.temporary, ns=(self.mtime_ns, self.mtime_ns))
         if self.mode is not None:
             with suppress(OSError):  # some file systems have no modes
                 self.temporary.chmod(self.mode)
+
+    def install(self) -> None:
+        """Move the file into place, after ``flush_downloads``. Raises OSError."""
+        if self.temporary is None:
+            return
+        if self.may_finish is not None and not self.may_finish():
+            self.temporary.unlink()
+            return
         try:
             os.replace(self.temporary, self.target)
         except OSError as error:
-            if not _may_overwrite_after(error) or not self.target.is_file():
+            if not _may_overwrite_after(error) or self.target.is_symlink() or not self.target.is_file():
                 raise self._replacement_error(error) from None
-            with self.temporary.open("rb") as new, open_existing_unbuffered(str(self.target), "wb") as old:
-                shutil.copyfileobj(new, old, CLIENT_BLOCK_BYTES)
+            _overwrite_in_place(self.temporary, self.target, self.stored_mode)
             self.temporary.unlink()
 
     def _replacement_error(self, error: OSError) -> OSError:
@@ -81,9 +91,63 @@ class DownloadTarget:
 
     def discard(self) -> None:
         """Close and delete the unfinished file. A regular file at the target is left unchanged."""
-        self.file.close()
+        with suppress(OSError):  # closing writes the buffer, which fails on a full disk
+            self.file.close()
         if self.temporary is not None:
             self.temporary.unlink(missing_ok=True)
+
+
+def flush_downloads(downloads: Iterable[DownloadTarget]) -> None:
+    """Make closed downloads durable under their temporary names. Otherwise a power cut could leave empty files under
+    their final names, which a sync would take for edits. Raises OSError."""
+    temporaries = []
+    for download in downloads:
+        if download.temporary is not None:
+            download.set_attributes()
+            temporaries.append(download.temporary)
+    durability.flush_files(temporaries)
+
+
+def _overwrite_in_place(source: Path, target: Path, stored_mode: int | None) -> None:
+    """Copy a file over another. It takes the additional space first, so that a full disk leaves the old contents."""
+    with source.open("rb") as new, open(os.open(target, os.O_WRONLY), "wb", buffering=0) as file:
+        old = os.fstat(file.fileno())
+        size = os.fstat(new.fileno()).st_size
+        overlap = min(size, old.st_size)
+        mode = modes.for_replaced_file(old.st_mode, stored_mode)
+        if mode != old.st_mode & 0o777:
+            target.chmod(mode)
+        try:
+            _allocate_holes(file.fileno(), overlap)
+            _copy_durably(new, file.fileno(), overlap, size)
+        except OSError:
+            file.truncate(old.st_size)
+            with suppress(OSError):  # a sync with ``update`` must not take it for an edit
+                os.utime(target, ns=(old.st_atime_ns, old.st_mtime_ns))
+            raise
+        try:
+            _copy_durably(new, file.fileno(), 0, overlap)
+            file.truncate(size)
+            fsync.sync_disposable(file.fileno())
+        except OSError as error:
+            error.strerror = f"{error.strerror}; the file is partly overwritten, so download it again"
+            raise
+
+
+def _allocate_holes(file: int, size: int) -> None:
+    if sys.platform == "linux" and size:
+        try:
+            os.posix_fallocate(file, 0, size)
+        except OSError as error:
+            if error.errno in (errno.ENOSPC, errno.EDQUOT):  # other errors mean that the call is not supported
+                raise
+
+
+def _copy_durably(source: IO[bytes], target: int, start: int, stop: int) -> None:
+    source.seek(start)
+    for offset in range(start, stop, CLIENT_BLOCK_BYTES):
+        fsync.write_all(target, source.read(min(CLIENT_BLOCK_BYTES, stop - offset)), offset)
+    fsync.sync_disposable(target)
 
 
 class DownloadTargetOpener:
@@ -94,14 +158,14 @@ class DownloadTargetOpener:
         self,
         local: Path,
         *,
-        is_executable: bool = False,
+        stored_mode: int | None = None,
         changed_ns: int | None = None,
         may_replace: MayReplace | None = None,
     ) -> None:
-        """With ``is_executable``, a newly created file is made executable."""
         self._may_finish = None if may_replace is None else partial(may_replace, local)
         self._mtime_ns = changed_ns
-        self._local, self._mode = local, 0o777 if is_executable else 0o666
+        self._local = local
+        self._stored_mode = stored_mode
         self._lock = threading.Lock()
         self._target: DownloadTarget | None = None
         self._is_discarded = False
@@ -118,9 +182,8 @@ class DownloadTargetOpener:
 
     def open_target(self) -> DownloadTarget:
         """Open the download target. Blocks. Raises OSError."""
-        found = replace(
-            open_download_target(self._local, self._mode), mtime_ns=self._mtime_ns, may_finish=self._may_finish
-        )
+        found = open_download_target(self._local, self._stored_mode)
+        found = replace(found, mtime_ns=self._mtime_ns, may_finish=self._may_finish, stored_mode=self._stored_mode)
         with self._lock:
             self._target = found
             if self._is_discarded:
@@ -135,9 +198,12 @@ class DownloadTargetOpener:
                 self._target.discard()
 
 
-def open_download_target(local: Path, mode: int = 0o666) -> DownloadTarget:
-    """Open the file that a download to ``local`` is written to. A new file gets ``mode`` minus the umask. For a named
-    pipe, block until another process opens it for reading. Raises OSError."""
+def open_download_target(local: Path, stored_mode: int | None = None) -> DownloadTarget:
+    """Open the file that a download to ``local`` is written to. For a named pipe, block until another process opens it
+    for reading. Raises OSError."""
+    mode = modes.for_new_file(stored_mode)
+    if is_created_link(local):
+        return _create_temporary_target(local, local.parent, mode)
     if descriptor_for_path(str(local)) is not None:
         return DownloadTarget(local, open_existing_unbuffered(str(local), "wb"))
     try:
@@ -155,7 +221,7 @@ def open_download_target(local: Path, mode: int = 0o666) -> DownloadTarget:
             raise
         os.close(os.open(target, os.O_WRONLY))  # fail before the download if overwriting is impossible as well
         return _create_temporary_target(target, Path(tempfile.gettempdir()), 0o600)
-    copy_permissions(download.file.fileno(), target, old)
+    copy_permissions(download.file.fileno(), target, old, stored_mode)
     return replace(download, mode=None)
 
 
@@ -166,8 +232,7 @@ def _may_overwrite_after(error: OSError) -> bool:
 
 def _create_temporary_target(target: Path, directory: Path, mode: int) -> DownloadTarget:
     """Create the temporary file for a download. Only its owner can read the file until it is complete."""
-    # A name is limited to 255 bytes, and a character takes up to 4.
-    temporary = directory / f".{target.name[:50]}.{secrets.token_hex(6)}.part"
+    temporary = new_partial_path(directory, target.name)
     try:
         file = open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, mode))  # noqa: SIM115 - see finish
     except OSError as error:
@@ -179,20 +244,20 @@ def _create_temporary_target(target: Path, directory: Path, mode: int) -> Downlo
     return DownloadTarget(target, file, temporary, mode=usual)
 
 
-def default_file_mode(target: Path) -> int:
+def default_file_mode(target: Path, stored_mode: int | None) -> int:
     """Return the mode that the umask or default ACL gives a new file in the target's directory. Raises OSError."""
-    probe = _create_temporary_target(target, target.parent, 0o666)
+    probe = _create_temporary_target(target, target.parent, modes.for_new_file(stored_mode))
     probe.discard()
     assert probe.mode is not None
     return probe.mode
 
 
-def copy_permissions(new: int, target: Path, old: os.stat_result) -> None:
+def copy_permissions(new: int, target: Path, old: os.stat_result, stored_mode: int | None = None) -> None:
     """Copy the old file's owner, group, mode and ACLs to the descriptor ``new``, as far as this process is permitted.
-    The new file is never readable by a user who could not read the old one."""
+    The new file is never readable by a user who could not read the old one, or whom ``stored_mode`` excludes."""
     if sys.platform == "win32":  # the new file inherits the permissions of its directory
         return
-    mode = old.st_mode & 0o777
+    mode = modes.for_replaced_file(old.st_mode, stored_mode)
     try:
         os.fchown(new, old.st_uid, old.st_gid)
     except OSError:
@@ -201,6 +266,8 @@ def copy_permissions(new: int, target: Path, old: os.stat_result) -> None:
         except OSError:  # the group differs, so it gets the permissions of "others"
             mode = mode & 0o707 | (mode & 0o007) << 3
     if sys.platform == "linux":
+        with suppress(OSError):
+            os.removexattr(new, _ACL_XATTR)  # inherited from the directory
         with suppress(OSError):
             for name in set(os.listxattr(target)) - {_CAPABILITIES_XATTR}:
                 with suppress(OSError):  # only root may set some of them

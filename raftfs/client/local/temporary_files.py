@@ -5,6 +5,7 @@ from __future__ import annotations
 import glob
 import os
 import re
+import secrets
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -35,6 +36,12 @@ def internal_exclude_patterns(top: Path) -> list[str]:
     return patterns
 
 
+def new_partial_path(directory: Path, name: str) -> Path:
+    """Return a new path for the unfinished download of the file ``name``."""
+    # A name is limited to 255 bytes, and a character takes up to 4.
+    return directory / f".{name[:50]}.{secrets.token_hex(6)}.part"
+
+
 def is_partial_download(name: str) -> bool:
     return _PARTIAL_FILE_NAME.fullmatch(name.rpartition("/")[2]) is not None
 
@@ -53,9 +60,8 @@ def find_abandoned(directories: Iterable[Path]) -> list[Path]:
     found: list[Path] = []
     for directory in directories:
         with suppress(OSError), os.scandir(directory) as entries:
-            found += [
-                Path(one) for one in entries if is_partial_download(one.name) and one.is_file(follow_symlinks=False)
-            ]
+            partial = [one for one in entries if is_partial_download(one.name)]
+            found += [Path(one) for one in partial if one.is_symlink() or one.is_file()]
     return [path for path in found if not _is_in_use(path)]
 
 
@@ -69,7 +75,7 @@ def remove_abandoned_downloads(found: Iterable[Path]) -> None:
 
 
 def _is_in_use(path: Path) -> bool:
-    if sys.platform != "win32":
+    if sys.platform != "win32" and not os.path.islink(path):
         import fcntl
 
         try:

@@ -19,8 +19,10 @@ from blake3 import blake3
 from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.store import StoreCalls
+from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.local.files import DownloadTarget, MayReplace, copy_permissions, default_file_mode
 from raftfs.client.threads import run_in_thread
+from raftfs.common.disk import portability
 from raftfs.common.revisions import StoreRevision
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
@@ -43,6 +45,8 @@ async def download_delta(
 ) -> bool:
     """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
+    if stored_links.is_created_link(local):
+        return False
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
         opened = await run_in_thread(_open_partial_and_old_file, target, stack)
@@ -62,7 +66,7 @@ async def download_delta(
 
         await transfer.for_each(chunks_with_offsets(entry.chunks), get, _CONCURRENT_CHUNKS)
         may_finish = None if may_replace is None else lambda: may_replace(local)
-        await run_in_thread(_install_download, target, partial, new, entry.size, mtime_ns, may_finish)
+        await run_in_thread(_install_download, target, partial, new, entry, mtime_ns, may_finish)
     return True
 
 
@@ -76,6 +80,7 @@ def _open_partial_and_old_file(target: Path, stack: ExitStack) -> tuple[Path, in
         fcntl.flock(new, fcntl.LOCK_EX | fcntl.LOCK_NB)
         if not os.path.samestat(os.fstat(new), os.lstat(partial)):  # another process has just finished it
             return None
+        portability.set_mode(new, 0o600)  # a killed run may have given it another version's mode
         old = None
         with suppress(FileNotFoundError):
             old = os.open(target, os.O_RDONLY | os.O_CLOEXEC)
@@ -104,14 +109,16 @@ def _write_at(file: int, data: bytes, start: int) -> None:
 
 
 def _install_download(
-    target: Path, partial: Path, new: int, size: int, mtime_ns: int, may_finish: Callable[[], bool] | None
+    target: Path, partial: Path, new: int, entry: TreeEntry, mtime_ns: int, may_finish: Callable[[], bool] | None
 ) -> None:
-    """Truncate the new file to ``size``, give it the old file's mode and owner, and rename it over the target."""
-    os.ftruncate(new, size)
+    """Truncate the new file to its size, give it the old file's mode and owner, and rename it over the target."""
+    mode = modes.stored_mode(entry.metadata)
+    os.ftruncate(new, entry.size)
     try:
-        copy_permissions(new, target, os.stat(target))
+        copy_permissions(new, target, os.stat(target), mode)
     except FileNotFoundError:
         with suppress(OSError):
-            os.fchmod(new, default_file_mode(target))
+            os.fchmod(new, default_file_mode(target, mode))
     with os.fdopen(os.dup(new), "rb") as file:
-        DownloadTarget(target, file, partial, mtime_ns, may_finish=may_finish).finish()
+        DownloadTarget(target, file, partial, mtime_ns, may_finish=may_finish, stored_mode=mode).finish()
+    durability.flush_directories([target.parent])

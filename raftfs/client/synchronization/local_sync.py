@@ -10,7 +10,9 @@ the transfer starts, and are not deleted if they have changed since.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
+import secrets
 import stat as stat_flags
 import sys
 from collections.abc import Collection, Container, Iterable, Mapping
@@ -27,15 +29,18 @@ from raftfs.client.api.omissions import Omissions, deferring_local_errors
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
+from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget
+from raftfs.client.local import durability, stored_links, symlinks, temporary_files
 from raftfs.client.local import names as local_names
-from raftfs.client.local import symlinks, temporary_files
 from raftfs.client.local.filters import ExcludeRules
+from raftfs.client.local.modes import metadata_for_upload
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, LocalUpdateGuard, unchanged_condition
+from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import (
     HAS_EXECUTABLE_BIT,
@@ -54,7 +59,6 @@ from raftfs.errors import (
     NotADirectory,
     NotFound,
     PreconditionFailed,
-    RaftfsError,
 )
 
 if TYPE_CHECKING:
@@ -149,6 +153,16 @@ class OneWaySyncPlan:
         if limit is None:
             return None
         return deletion_limit.describe_excess_deletions(len(deleted), len(target), limit, "the target")
+
+    def split_at_type_conflicts(self, names: Iterable[str]) -> tuple[list[str], list[str]]:
+        """Return the names that can be written at once, and those for which an entry must be deleted first."""
+        conflicts = set(self.type_conflicts)
+        free: list[str] = []
+        blocked: list[str] = []
+        for name in names:
+            is_blocked = conflicts and not conflicts.isdisjoint((name, *ancestor_paths(name)))
+            (blocked if is_blocked else free).append(name)
+        return free, blocked
 
     def dry_run_summary(self, sizes: Mapping[str, int], *, delete: bool, is_readable: bool) -> SyncSummary:
         if not delete:
@@ -276,24 +290,25 @@ async def _sync_to_store(
     unread: list[Path] = []
 
     def handle_error(path: Path, error: Exception) -> None:
-        if isinstance(error, OSError) and not isinstance(error, RaftfsError):
+        if transfer.is_local_file_error(error):
             unread.append(path)
         on_error(path, error)
 
     excluded = options.excluded.with_priority_patterns(
         [*temporary_files.internal_exclude_patterns(local), *temporary_files.PARTIAL_FILE_PATTERNS]
     )
-    tree = await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded)
+    tree = await tree_upload.scan_for_upload(client, local, top, excluded)
     for path, error in tree.rejected:
         handle_error(path, error)
     stored, _ = await list_remote_tree(client, top, missing_ok=True)
     target = is_directory_by_path(stored)
     files = {paths.relative_to(file[1], top): file for file in tree.files}
+    links = {paths.relative_to(link[1], top): link for link in tree.links}
     skipped = {path.relative_to(local).as_posix() for path, _ in tree.rejected}
-    source = {above: True for name in (*files, *skipped) for above in ancestor_paths(name)}
+    source = {above: True for name in (*files, *links, *skipped) for above in ancestor_paths(name)}
     for name in (paths.relative_to(empty, top) for empty in tree.empty_directories):
         source |= dict.fromkeys((name, *ancestor_paths(name)), True)
-    source |= dict.fromkeys(files, False)
+    source |= dict.fromkeys((*files, *links), False)
     hidden = excluded.find_excluded(target)
     plan = plan_from_path_differences(source, target, skipped, hidden)
     for path in [files[name][0] for name in plan.type_conflicts if name in files]:
@@ -302,6 +317,8 @@ async def _sync_to_store(
         except OSError as error:
             handle_error(path, error)
     modes, same_bytes = await _compare_local_files(plan, files, stored, options)
+    await asyncio.to_thread(_compare_local_links, plan, links, stored, options)
+    files |= links
     # The guards against mass deletion run before the first change, so a rejected sync changes nothing.
     plan.validate(
         options, dict.fromkeys(skipped, False) | source, visible_file_paths(stored, hidden), is_readable=not unread
@@ -310,60 +327,94 @@ async def _sync_to_store(
     if options.dry_run:
         sizes = {name: size for name, (_, _, size) in uploads.items()} | dict.fromkeys(same_bytes, 0)
         return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not unread)
-    for name in plan.type_conflicts:
-        await client.remove(paths.join(top, name), recursive=True)
+    directories = [name for name, is_directory in source.items() if is_directory and not target.get(name)]
+    free, blocked = plan.split_at_type_conflicts([*directories, *uploads])
     with progress_reporter(options.progress, top) as report:
-        if top != paths.ROOT:
-            await client.mkdir(top, parents=True, exist_ok=True)
-        present = stored.keys() - plan.type_conflicts
-        empty = [path for path in tree.empty_directories if paths.relative_to(path, top) not in present]
-        sent = await _upload_files(client, plan, uploads, empty, stored, options, report, handle_error)
-    sizes = {paths.relative_to(path, top): size for path, size in sent.items()} | dict.fromkeys(same_bytes, 0)
+        upload = _Upload(client, top, tree, plan, stored, options, report, handle_error)
+        await upload.create_top()
+        sizes = await upload.send(free) | dict.fromkeys(same_bytes, 0)
+        replaced = [] if unread else plan.type_conflicts
+        if replaced:
+            await remove_type_conflicts(client, plan, stored, top)
+            sizes |= await upload.send(blocked)
     for name in modes.keys() & sizes.keys():
         await client.set_metadata(paths.join(top, name), modes[name])
     # After a read error, a file that seems extra may still exist in the source.
     if not options.delete or unread:
-        return plan.summary(sizes, plan.type_conflicts, plan.extra if options.delete else ())
-    return plan.summary(
-        sizes, plan.type_conflicts + await remove_remote_entries(client, [stored[name] for name in plan.extra], top)
-    )
+        return plan.summary(sizes, replaced, plan.extra if options.delete else ())
+    return plan.summary(sizes, replaced + await remove_remote_entries(client, [stored[n] for n in plan.extra], top))
 
 
-async def _upload_files(
-    client: FileTransferMixin,
-    plan: OneWaySyncPlan,
-    uploads: Mapping[str, transfer.LocalFile],
-    empty_directories: list[str],
-    stored: RemoteEntries,
-    options: SyncOptions,
-    report: ProgressCallback | None,
-    on_error: OnError,
-) -> dict[str, int]:
-    """Return the sizes of the uploaded files by their paths in the store. With ``update``, a file that has changed in
-    the store since the comparison is added to ``plan.newer`` instead."""
-    names = {local: name for name, (local, _, _) in uploads.items()}
-    conditions = {}
-    if options.update:
-        conditions = {path: unchanged_condition(stored.get(name)) for name, (_, path, _) in uploads.items()}
+@dataclass
+class _Upload:
+    """Sends entries of a scanned tree to the directory ``top``."""
 
-    def handle_error(local: Path, error: Exception) -> None:
-        if isinstance(error, TARGET_CHANGED_ERRORS):
-            plan.newer.append(names[local])
-        elif transfer.is_local_file_error(error):
-            on_error(local, error)
-        else:
-            raise error
+    client: FileTransferMixin
+    top: str
+    tree: transfer.ScannedLocalTree
+    plan: OneWaySyncPlan
+    stored: RemoteEntries
+    options: SyncOptions
+    report: ProgressCallback | None
+    on_error: OnError
 
-    return await client.send_files(
-        [*uploads.values()],
-        empty_directories,
-        report,
-        options.concurrency,
-        "quorum",
-        handle_error,
-        metadata_for_stat,
-        conditions=conditions,
-    )
+    async def create_top(self) -> None:
+        if not self.stored:
+            await self._create_restricted_directories([self.top])
+        if self.top != paths.ROOT:
+            await self.client.mkdir(self.top, parents=True, exist_ok=True)
+
+    async def _create_restricted_directories(self, wanted: Iterable[str]) -> None:
+        known = self.tree.restricted_directories
+        await tree_upload.create_directories(self.client, {path: known[path] for path in wanted if path in known})
+
+    async def send(self, names: Iterable[str]) -> dict[str, int]:
+        """Return the sizes of the uploaded files by name. With ``update``, a file that has changed in the store since
+        the comparison is added to ``plan.newer`` instead."""
+        wanted = {paths.join(self.top, name): name for name in names}
+        files = [file for file in self.tree.files if file[1] in wanted]
+        links = [link for link in self.tree.links if link[1] in wanted]
+        empty = [path for path in self.tree.empty_directories if path in wanted]
+        name_of = {local: wanted[path] for local, path, _ in (*files, *links)}
+        conditions = {}
+        if self.options.update:
+            conditions = {path: unchanged_condition(self.stored.get(name)) for path, name in wanted.items()}
+
+        def handle_error(local: Path, error: Exception) -> None:
+            if isinstance(error, TARGET_CHANGED_ERRORS):
+                self.plan.newer.append(name_of[local])
+            elif transfer.is_local_file_error(error):
+                self.on_error(local, error)
+            else:
+                raise error
+
+        await self._create_restricted_directories(wanted)
+        concurrency = self.options.concurrency
+        sent = await self.client.send_files(
+            files, empty, self.report, concurrency, "quorum", handle_error, metadata_for_stat, conditions=conditions
+        )
+        sent |= await tree_upload.upload_links(self.client, links, "quorum", handle_error, conditions)
+        return {wanted[path]: size for path, size in sent.items()}
+
+
+def _compare_local_links(
+    plan: OneWaySyncPlan, links: Mapping[str, transfer.LocalFile], stored: RemoteEntries, options: SyncOptions
+) -> None:
+    for name, (path, _, _) in links.items():
+        entry = stored.get(name)
+        is_same = entry is not None and link_matches_entry(path, entry)
+        is_newer = False
+        with suppress(OSError):  # the upload reports the error
+            is_newer = entry is not None and entry_mtime_ns(entry) > path.lstat().st_mtime_ns
+        plan.add_file(name, options, exists=entry is not None, is_same=is_same, is_newer=is_newer)
+
+
+def link_matches_entry(path: Path, entry: TreeEntry) -> bool:
+    """Return True if both are symbolic links, with the same target."""
+    target = stored_links.read_link(path)
+    if target is None or not stored_links.is_stored_link(entry):
+        return False
+    return entry.chunks == [(blake3(target).hexdigest(), len(target))]
 
 
 async def _compare_local_files(
@@ -385,8 +436,10 @@ async def _compare_local_files(
                     is_file and entry.size == size and await asyncio.to_thread(file_matches_chunks, path, entry.chunks)
                 )
                 is_newer = not is_same and entry_mtime_ns(entry) > found.st_mtime_ns
-                changes = execution_changes(entry.metadata, executable=executable)
-                if not is_file or not HAS_EXECUTABLE_BIT:
+                # An upload may narrow the mode, and the change must not undo that.
+                uploaded = {} if is_same else metadata_for_upload(found.st_mode, entry.metadata)
+                changes = execution_changes(entry.metadata | uploaded, executable=executable)
+                if not is_file or not HAS_EXECUTABLE_BIT or stored_links.is_stored_link(entry):
                     changes = {}
                 if changes and (is_same or not executable):
                     modes[name] = changes
@@ -437,6 +490,12 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
     return removed
 
 
+async def remove_type_conflicts(client: StoreCalls, plan: OneWaySyncPlan, stored: RemoteEntries, top: str) -> None:
+    """Delete the entries that are in the way. One that has changed stays, so that writing its replacement fails."""
+    _, blocked = plan.split_at_type_conflicts(sorted(stored))
+    await remove_remote_entries(client, [stored[name] for name in blocked], top)
+
+
 # Downloading
 
 
@@ -461,16 +520,7 @@ async def sync_from_store(
     plan = plan_from_path_differences(is_directory_by_path(stored), existing, hidden=scan.hidden)
     plan.extra = [*scan.extra]
     files = {name: entry for name, entry in stored.items() if entry.type == "file"}
-
-    async def compare(name: str) -> None:
-        found, entry = stats.get(name), files[name]
-        with omissions.if_download_fails(entry.path):
-            is_same = found is not None and stat_flags.S_ISREG(found.st_mode) and found.st_size == entry.size
-            is_same = is_same and await asyncio.to_thread(file_matches_chunks, target.path_of(name), entry.chunks)
-            is_newer = found is not None and found.st_mtime_ns > entry_mtime_ns(entry)
-            plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
-
-    await transfer.for_each(files, compare, options.concurrency)
+    await _compare_stored_files(plan, target, files, stats, options)
     linked = await asyncio.to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
     unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
     local_files = [name for name in existing if not existing[name]]
@@ -479,38 +529,77 @@ async def sync_from_store(
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not omissions.errors)
-    await target.try_each(plan.type_conflicts + unlinked, lambda name: _delete_before_replacement(target.path_of(name)))
-    replaced = [name for name in plan.type_conflicts if not target.is_omitted(name)]
-    linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
-    await target.create_directories([name for name in stored if name not in files and name not in linked])
-    needed = {name: files[name] for name in sizes if not target.is_omitted(name)}
-    together = 2 * len(needed) > len(files)
-    for name in await _download_files(client, target, needed, stats, options, revision, together=together):
-        plan.newer.append(name)
-        del sizes[name], files[name]
+    await target.create_top(client, revision=revision)
+    displaced = _DisplacedEntries(target)
+    try:
+        await target.try_each(plan.type_conflicts + unlinked, displaced.move_aside)
+        linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
+        await target.create_directories({name: entry for name, entry in stored.items() if name not in linked})
+        needed = {name: files[name] for name in sizes if not target.is_omitted(name)}
+        together = 2 * len(needed) > len(files)
+        for name in await _download_files(client, target, needed, stats, options, revision, together=together):
+            plan.newer.append(name)
+            del sizes[name], files[name]
+    finally:
+        await run_in_thread(displaced.put_back_unless_replaced)
     sizes = {name: size for name, size in sizes.items() if not target.is_omitted(name)}
     executables = [name for name, entry in files.items() if is_executable(entry.metadata) and name not in linked]
-    await target.try_each(executables, lambda name: _make_executable(target.path_of(name)))
+    await target.try_each(executables, lambda name: _make_executable(target.path_of(name), files[name]))
     await target.remove_abandoned_downloads(listed)
     if omissions.errors:  # an extra file may be the only copy of one that was left out
-        return plan.summary(sizes, replaced, scan.extra)
+        return plan.summary(sizes, (), [*scan.extra, *displaced.new_names.values()])
+    if scan.extra or displaced.new_names:  # a killed run may have left their successors' names unflushed
+        await run_in_thread(durability.flush_directories, (target.path_of(name).parent for name in stored))
+    replaced = (await target.try_each(displaced.new_names, displaced.delete)).keys() & plan.type_conflicts
     removed = await target.try_each(reversed(scan.extra), lambda name: scan.extra[name].remove_if_unchanged())
-    return plan.summary(sizes, replaced + [name for name, is_removed in removed.items() if is_removed])
+    return plan.summary(sizes, [*replaced, *(name for name, is_removed in removed.items() if is_removed)])
 
 
-async def _stat_local_entries(target: LocalTarget, names: Iterable[str], *, dry_run: bool) -> dict[str, os.stat_result]:
+async def _compare_stored_files(
+    plan: OneWaySyncPlan,
+    target: LocalTarget,
+    files: RemoteEntries,
+    stats: Mapping[str, os.stat_result],
+    options: SyncOptions,
+) -> None:
+    async def compare(name: str) -> None:
+        found, entry = stats.get(name), files[name]
+        with target.omissions.if_download_fails(entry.path):
+            if stored_links.is_stored_link(entry):
+                is_same = found is not None and link_matches_entry(target.path_of(name), entry)
+            else:
+                is_same = found is not None and stat_flags.S_ISREG(found.st_mode) and found.st_size == entry.size
+                is_same = is_same and await asyncio.to_thread(file_matches_chunks, target.path_of(name), entry.chunks)
+            is_newer = found is not None and found.st_mtime_ns > entry_mtime_ns(entry)
+            plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
+
+    await transfer.for_each(files, compare, options.concurrency)
+
+
+async def _stat_local_entries(
+    target: LocalTarget, stored: RemoteEntries, *, dry_run: bool
+) -> dict[str, os.stat_result]:
     """Return the state of the entries that exist locally, and omit those that cannot be synced."""
+    unfollowed: set[str] = set()
 
     def stat(name: str) -> os.stat_result | None:
+        path = target.path_of(name)
+        if unfollowed and not unfollowed.isdisjoint(ancestor_paths(name)):
+            return None
         try:
-            found = os.stat(target.path_of(name))
+            found = os.lstat(path)
+            if stat_flags.S_ISLNK(found.st_mode):
+                if stored_links.is_stored_link(stored[name]) or stored_links.is_created_link(path):
+                    unfollowed.add(name)
+                    return found
+                found = os.stat(path)
         except (FileNotFoundError, NotADirectoryError):
             return None
         if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
             raise InvalidRequest(f"{target.path_of(name)} is neither a file nor a directory")
         return found
 
-    stats = await target.try_each(names, stat)
+    stats = await target.try_each(stored, stat)
     if not dry_run:  # the check creates a temporary directory
         await target.omit_colliding_names(stats)
     return {name: found for name, found in stats.items() if found is not None and not target.is_omitted(name)}
@@ -548,12 +637,13 @@ async def _download_files(
     ``update`` has skipped, because they were written since the comparison."""
     guard = LocalUpdateGuard({target.path_of(name): compared[name] for name in files.keys() & compared.keys()})
     may_replace = guard.may_replace if options.update else None
-    sizes = {entry.path: entry.size for entry in files.values()}
+    links = {entry.path: entry.size for entry in files.values() if stored_links.is_stored_link(entry)}
+    sizes = {entry.path: entry.size for entry in files.values() if entry.path not in links}
     times = {entry.path: entry_mtime_ns(entry) for entry in files.values()}
     with progress_reporter(options.progress, target.top) as report:
-        tally = Tally(report, sum(sizes.values()), len(files))
+        tally = Tally(report, sum(sizes.values()), len(sizes))
         for name, entry in files.items():
-            if sys.platform != "win32" and entry.size >= limits.CLIENT_COMPARED_BYTES_MIN:
+            if sys.platform != "win32" and sizes.get(entry.path, 0) >= limits.CLIENT_COMPARED_BYTES_MIN:
                 from raftfs.client.synchronization import delta_download  # Windows cannot replace a file that is open
 
                 on_bytes = tally.progress_callback_for_file(entry.path)
@@ -577,6 +667,7 @@ async def _download_files(
             omissions=target.omissions,
             may_replace=may_replace,
         )
+    await target.download_links(client, links, may_replace, revision=revision)
     return [name for name in files if guard.changed and target.path_of(name) in guard.changed]
 
 
@@ -631,7 +722,9 @@ def _find_local_only_entries(top: Path, stored: Collection[str], excluded: Exclu
             is_directory = stat_flags.S_ISDIR(path.lstat().st_mode) and not symlinks.is_symlink_or_junction(path)
             if is_directory:
                 pending += [f"{name}/{child}" for child in os.listdir(path)]
-            if name not in stored and (os.path.isfile(path) or os.path.isdir(path)):
+            if name not in stored and (
+                os.path.isfile(path) or os.path.isdir(path) or stored_links.is_created_link(path)
+            ):
                 found[name] = _LocalOnlyEntry(path, None if is_directory else _file_fingerprint(path))
         except (InvalidPath, FileNotFoundError):
             continue
@@ -657,22 +750,51 @@ def _file_fingerprint(path: str | Path) -> tuple[int, int, int]:
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def _delete_before_replacement(path: Path) -> None:
-    """Delete the file or directory at a path that is about to be replaced. Entries that the store cannot hold are never
+class _DisplacedEntries:
+    """Local entries that a rename cannot replace, such as a directory where the store has a file. They wait under other
+    names until the downloads are durable. After a crash, the next run finds them as extra entries."""
+
+    def __init__(self, target: LocalTarget) -> None:
+        self._target = target
+        self.new_names: dict[str, str] = {}
+
+    def move_aside(self, name: str) -> None:
+        path = self._target.path_of(name)
+        _list_for_deletion(path)  # fail before anything changes
+        aside = path.with_name(f"{path.name[:50]}.replaced-{secrets.token_hex(4)}")
+        path.rename(aside)
+        self.new_names[name] = aside.relative_to(self._target.path).as_posix()
+
+    def put_back_unless_replaced(self) -> None:
+        for name, new_name in list(self.new_names.items()):
+            if not os.path.lexists(self._target.path_of(name)):
+                with suppress(OSError):
+                    (self._target.path / new_name).rename(self._target.path_of(name))
+                    del self.new_names[name]
+
+    def delete(self, name: str) -> None:
+        for entry in _list_for_deletion(self._target.path / self.new_names[name]):
+            entry.remove_if_unchanged()
+
+
+def _list_for_deletion(path: Path) -> list[_LocalOnlyEntry]:
+    """Return the entries at and below a path, each before its directory. Entries that the store cannot hold are never
     deleted, so a directory that contains any raises OSError."""
     if symlinks.is_symlink_or_junction(path) or not path.is_dir():
-        path.unlink()
-        return
+        return [_LocalOnlyEntry(path, _file_fingerprint(path))]
     scan = _find_local_only_entries(path, ())
     if scan.unreadable:
         raise next(iter(scan.unreadable.values()))
-    for entry in reversed(scan.extra.values()):
-        entry.remove_if_unchanged()
-    path.rmdir()
+    entries = [*reversed(scan.extra.values()), _LocalOnlyEntry(path, None)]
+    if sum(len(os.listdir(entry.path)) for entry in entries if entry.fingerprint is None) > len(scan.extra):
+        raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY), str(path))
+    return entries
 
 
-def _make_executable(path: Path) -> None:
-    """Make a file executable for all users who can read it."""
+def _make_executable(path: Path, entry: TreeEntry) -> None:
+    """Make a file executable for the users who can read it, and may execute the stored file."""
+    if not HAS_EXECUTABLE_BIT or stored_links.is_stored_link(entry) or stored_links.is_created_link(path):
+        return
     mode = stat_flags.S_IMODE(path.stat().st_mode)
-    if HAS_EXECUTABLE_BIT and not mode & stat_flags.S_IXUSR:
-        path.chmod(mode | (mode & 0o444) >> 2)
+    if not mode & stat_flags.S_IXUSR:
+        path.chmod(mode | (mode & 0o444) >> 2 & (read_attributes(entry.metadata).mode or 0))

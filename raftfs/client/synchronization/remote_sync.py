@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
@@ -18,12 +19,15 @@ from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
+from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.http.routing.endpoints import LEADER_REQUEST
+from raftfs.client.local.modes import metadata_for_directory_copy
 from raftfs.client.options import Configured, create_client_ignoring_env
 from raftfs.client.progress import Tally, progress_reporter
 from raftfs.client.synchronization.local_sync import (
+    OneWaySyncPlan,
     RemoteEntries,
     SyncOptions,
     entry_mtime_ns,
@@ -31,13 +35,14 @@ from raftfs.client.synchronization.local_sync import (
     list_remote_tree,
     plan_from_path_differences,
     remove_remote_entries,
+    remove_type_conflicts,
     visible_file_paths,
 )
 from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, unchanged_condition
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import MTIME, TIMES, time_text, undo_inherited
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import Conflict, RaftfsError
+from raftfs.errors import Conflict, Pruned, RaftfsError
 from raftfs.models import LeaderStatus
 
 if TYPE_CHECKING:
@@ -157,37 +162,53 @@ class _RemoteSyncRun:
         sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
         if self._options.dry_run:
             return plan.dry_run_summary(sizes, delete=self._options.delete, is_readable=is_readable)
-        for name in plan.type_conflicts:
-            await self._target_client.remove(paths.join(self._target, name), recursive=True)
-        for name in ("", *(name for name, entry in self._source_entries.items() if entry.type == "directory")):
-            if name in plan.type_conflicts or name not in self._target_entries:
-                path = paths.join(self._target, name) if name else self._target
-                if path != paths.ROOT:
-                    await self._target_client.mkdir(path, parents=True, exist_ok=True)
+        directories = [name for name, is_directory in source.items() if is_directory and not target.get(name)]
+        free, blocked = plan.split_at_type_conflicts([*directories, *sizes])
+        await self._create_top()
         with progress_reporter(self._options.progress, self._target) as report:
             tally = Tally(report, sum(sizes.values()), len(sizes))
-
-            batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
-
-            async def send(group: list[transfer.LocalFile]) -> None:
-                names = [name for _, name, _ in group]
-                if len(names) == 1 or not await self._try_copy_batch([files[name] for name in names], tally):
-                    for name in names:
-                        with self._omissions.if_unreadable(files[name].path):
-                            if not await self._try_copy_file(name, files[name], tally):
-                                plan.newer.append(name)
-                                del sizes[name]
-                            tally.add(paths.join(self._target, name), 0, 1)
-
-            await transfer.for_each(batches, send, self._options.concurrency)
+            copied = await self._copy_entries(free, plan, tally)
+            replaced = [] if self._omissions.errors else plan.type_conflicts
+            if replaced:
+                await remove_type_conflicts(self._target_client, plan, self._target_entries, self._target)
+                copied |= await self._copy_entries(blocked, plan, tally)
         if self._omissions.errors:  # an extra file may be the only copy of one that was left out
-            copied = {name: size for name, size in sizes.items() if files[name].path not in self._omissions.errors}
-            return plan.summary(copied, plan.type_conflicts, plan.extra if self._options.delete else ())
+            return plan.summary(copied, replaced, plan.extra if self._options.delete else ())
         # These entries have the revisions of the listing, so a file that was written since is not deleted.
         extra = [self._target_entries[name] for name in plan.extra] if self._options.delete else []
-        return plan.summary(
-            sizes, plan.type_conflicts + await remove_remote_entries(self._target_client, extra, self._target)
-        )
+        return plan.summary(copied, replaced + await remove_remote_entries(self._target_client, extra, self._target))
+
+    async def _create_top(self) -> None:
+        metadata = {}
+        with suppress(Pruned):
+            if entry := await self._client._stat_if_permitted(self._source, revision=self._revision):
+                metadata = metadata_for_directory_copy(entry.metadata)
+        await create_directories(self._target_client, {self._target: metadata})
+
+    async def _copy_entries(self, names: list[str], plan: OneWaySyncPlan, tally: Tally) -> dict[str, int]:
+        """Create these directories and copy these files. Return the sizes of the files that were copied."""
+        entries = self._source_entries
+        directories = {
+            paths.join(self._target, name): metadata_for_directory_copy(entries[name].metadata)
+            for name in names
+            if entries[name].type == "directory"
+        }
+        await create_directories(self._target_client, directories)
+        sizes = {name: entries[name].size for name in names if entries[name].type == "file"}
+
+        async def send(group: list[transfer.LocalFile]) -> None:
+            batch = [name for _, name, _ in group]
+            if len(batch) == 1 or not await self._try_copy_batch([entries[name] for name in batch], tally):
+                for name in batch:
+                    with self._omissions.if_unreadable(entries[name].path):
+                        if not await self._try_copy_file(name, entries[name], tally):
+                            plan.newer.append(name)
+                            del sizes[name]
+                        tally.add(paths.join(self._target, name), 0, 1)
+
+        batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
+        await transfer.for_each(batches, send, self._options.concurrency)
+        return {name: size for name, size in sizes.items() if entries[name].path not in self._omissions.errors}
 
     async def _is_same_file(self, entry: TreeEntry, existing: TreeEntry) -> bool:
         """Return True if two files have the same content, content type and metadata, ignoring timestamps."""

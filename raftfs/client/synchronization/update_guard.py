@@ -32,10 +32,11 @@ class LocalUpdateGuard:
     def may_replace(self, path: Path) -> bool:
         """Return False, and add the path to ``changed``, if it was written since the comparison. Raises OSError."""
         try:
-            found = path.stat()
+            if self._compared.get(path) == _fingerprint(path.lstat()):  # a stored link was compared as a link
+                return True
+            if self._compared.get(path) == _fingerprint(path.stat()):
+                return True
         except FileNotFoundError:
-            return True
-        if _fingerprint(found) == self._compared.get(path):
             return True
         self.changed.add(path)
         return False

@@ -137,14 +137,9 @@ def undo_inherited(desired: Mapping[str, str], current: Mapping[str, str]) -> di
     return {name: desired.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one
 
 
-def metadata_for_mode(mode: int) -> dict[str, str]:
-    """Return the metadata for uploading a local file with this mode. Only executable files get any."""
-    return {MODE: EXECUTABLE} if HAS_EXECUTABLE_BIT and mode & stat.S_IXUSR else {}
-
-
 def metadata_for_stat(status: os.stat_result) -> dict[str, str]:
-    """Like ``metadata_for_mode``, but include the mtime, which a sync may need to select the newer of two files."""
-    return metadata_for_mode(status.st_mode) | {MTIME: time_text(status.st_mtime_ns)}
+    """Return the metadata that preserves a file's mtime, which a sync may need to select the newer of two files."""
+    return {MTIME: time_text(status.st_mtime_ns)}
 
 
 def is_executable(metadata: Mapping[str, str]) -> bool:

@@ -21,13 +21,13 @@ from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.uploading.private_uploads import discard_uploads
 from raftfs.client.http.uploading.upload_records import find_or_create_upload
+from raftfs.client.local import durability, modes
 from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread
-from raftfs.common.disk.file_attributes import metadata_for_mode
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.errors import Forbidden, RaftfsError, StorageFull, Unauthorized
+from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
 
 if TYPE_CHECKING:
@@ -53,9 +53,10 @@ class FileTransferMixin(StoreCalls):
         """Upload one local file. For a large file, send only the chunks that differ from the stored version, or resume
         an upload that an earlier process left unfinished."""
         options |= {"content_type": content_type or encoding.guess_content_type(name), "timeout": timeout}
-        options["metadata"] = metadata_for_mode(body.mode) | dict(metadata or {})
         body.on_progress = tally.progress_callback_for_file(name)
         try:
+            is_new = options.get("if_absent", False)
+            options["metadata"] = await self._mode_metadata(name, body.mode, is_new, timeout) | dict(metadata or {})
             entry = None
             if isinstance(body, PathBody) and body.size >= limits.CLIENT_COMPARED_BYTES_MIN:
                 from raftfs.client.api.transfers.delta_upload import upload_delta  # few programs need to hash chunks
@@ -108,7 +109,7 @@ class FileTransferMixin(StoreCalls):
     @earlier_name
     async def _send_files(
         self, files: list[LocalFile], empty: list[str], report: ProgressCallback | None, concurrency: int, ack: Ack,
-        on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: metadata_for_mode(found.st_mode), *,
+        on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: {}, *,
         conditions: Mapping[str, Mapping[str, Any]] | None = None,
         on_sent: Callable[[str, FileRevision], object] | None = None,
     ) -> dict[str, int]:  # fmt: skip
@@ -116,7 +117,7 @@ class FileTransferMixin(StoreCalls):
         by its path in the store.
 
         - ``on_error``: the same as for ``put_tree``. It is also called for failed ``conditions``.
-        - ``keep``: returns the metadata to store with a file.
+        - ``keep``: returns the metadata to store with a file, besides its mode.
         - ``conditions``: ``if_match`` or ``if_absent`` for each file, keyed by its path in the store.
         - ``on_sent``: called with the path and the new revision of each file.
         """
@@ -179,17 +180,29 @@ class FileTransferMixin(StoreCalls):
         the offending file fails. Raise if no server is reachable or the outcome is unknown, because retrying would not
         help.
         """
-        contents = await asyncio.to_thread(transfer.read_small_files, files, get_metadata)
+        contents = await asyncio.to_thread(transfer.read_small_files, files)
         if not contents:
             return {}
-        tx = Transaction()
-        for name, (data, metadata) in contents.items():
-            options = conditions.get(name, {})
-            tx.write(
-                name, data, content_type=encoding.guess_content_type(name), metadata=metadata, parents=True, **options
-            )
+
+        async def commit(*, expects_new: bool) -> list[OperationResult]:
+            tx = Transaction()
+            for name, (data, status) in contents.items():
+                options = conditions.get(name, {})
+                if expects_new and not options and modes.is_restricted(status.st_mode):
+                    options = {"if_absent": True}  # saves looking up the mode of the file that it would replace
+                metadata = await self._mode_metadata(name, status.st_mode, options.get("if_absent", False))
+                metadata |= get_metadata(status)
+                content_type = encoding.guess_content_type(name)
+                tx.write(name, data, content_type=content_type, metadata=metadata, parents=True, **options)
+            return (await self.commit(tx)).results
+
         try:
-            results = (await self.commit(tx)).results
+            try:
+                results = await commit(expects_new=True)
+            except (AlreadyExists, PreconditionFailed):
+                if conditions:
+                    raise
+                results = await commit(expects_new=False)
         except RaftfsError as error:
             if not transfer.is_batch_rejection(error):
                 raise
@@ -205,7 +218,8 @@ class FileTransferMixin(StoreCalls):
         changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,
         may_replace: MayReplace | None = None,
     ) -> None:  # fmt: skip
-        """Download selected files below the directory ``top``, at a single revision.
+        """Download selected files below the directory ``top``, at a single revision. When this returns, they are
+        durable. Stored symbolic links fail with an OSError.
 
         - ``sizes``: the size of each file to download, keyed by path.
         - ``place``: returns the local path for a file.
@@ -242,3 +256,4 @@ class FileTransferMixin(StoreCalls):
                         groups = (found[at : at + step] for at in range(0, len(found), step))
                         await transfer.for_each(groups, save, concurrency)
         await transfer.for_each([path for path in sizes if path in remaining], fetch, concurrency)
+        await run_in_thread(durability.flush_names, map(place, sizes))

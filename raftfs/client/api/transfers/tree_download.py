@@ -4,23 +4,30 @@ continues."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from raftfs import limits
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.omissions import Omissions
-from raftfs.client.api.transfer import TreeSummary
+from raftfs.client.api.transfer import TreeSummary, for_each
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
+from raftfs.client.api.transfers.links import fetch_link_target
 from raftfs.client.http.responses import adding_hints_to_errors
-from raftfs.client.local import temporary_files
+from raftfs.client.local import durability, modes, stored_links, temporary_files
+from raftfs.client.local.files import MayReplace
 from raftfs.client.local.names import ancestor_paths, find_name_collisions, safe_local_path
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 from raftfs.models import Consistency, Entry
+
+if TYPE_CHECKING:
+    from raftfs.client.export_pages import TreeEntry
 
 T = TypeVar("T")
 
@@ -29,6 +36,7 @@ class LocalTarget:
     """The local directory ``path``, which receives the directory ``top`` of the store. Names are relative to both."""
 
     def __init__(self, path: Path, top: str, omissions: Omissions) -> None:
+        stored_links.reject_created_links(path)
         self.path = path
         self.top = top
         self.omissions = omissions
@@ -71,11 +79,57 @@ class LocalTarget:
         for name, error in collisions.items():
             self.omit(name, error)
 
-    async def create_directories(self, names: Collection[str]) -> None:
-        """Create the target and these directories, and note their abandoned downloads. Raises OSError."""
-        await run_in_thread(self.path.mkdir, parents=True, exist_ok=True)
-        created = await self.try_each(names, lambda name: self.path_of(name).mkdir(parents=True, exist_ok=True))
-        self._abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(self.path_of, ["", *created]))
+    async def create_top(self, client: FileTransferMixin, **read_options: Any) -> None:
+        """Create the target if it is missing. Raises OSError."""
+        if self.path.is_dir():
+            return
+        entry = None
+        with suppress(Pruned):
+            entry = await client._stat_if_permitted(self.top, **read_options)
+        mode = 0o700 if entry is None else modes.for_new_directory(entry.metadata)  # an unknown mode may be private
+        await run_in_thread(durability.make_directories, self.path, mode)
+
+    async def create_directories(self, entries: Mapping[str, Entry | TreeEntry]) -> None:
+        """Durably create the directories among and above these entries, and note their abandoned downloads."""
+        metadata = {name: entry.metadata for name, entry in entries.items() if entry.type == "directory"}
+        parents = {name.rpartition("/")[0] for name in entries}  # one whose old state was pruned has no entry
+        ready = {""}
+        changed: set[Path] = set()
+
+        def create(name: str) -> None:
+            if name in ready:
+                return
+            create(name.rpartition("/")[0])  # fails again if it has failed, so that no remaining link is followed
+            path = self.path_of(name)
+            if stored_links.is_created_link(path):
+                path.unlink()
+            if not path.is_dir():
+                path.mkdir(modes.for_new_directory(metadata[name]) if name in metadata else 0o700, exist_ok=True)
+                changed.add(path.parent)
+            ready.add(name)
+
+        await self.try_each(sorted(parents.union(metadata)), create)
+        await run_in_thread(durability.flush_directories, changed)
+        self._abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(self.path_of, ready))
+
+    async def download_links(
+        self,
+        client: FileTransferMixin,
+        sizes: Mapping[str, int],
+        may_replace: MayReplace | None = None,
+        **read_options: Any,
+    ) -> None:
+        """Recreate stored symbolic links, given by their paths in the store."""
+
+        async def download(path: str) -> None:
+            local = self.path_for_stored(path)
+            with self.omissions.if_download_fails(path):
+                link = await fetch_link_target(client, path, sizes[path], **read_options)
+                if may_replace is None or may_replace(local):
+                    await run_in_thread(stored_links.create_link, self.path, local, link)
+
+        await for_each(sizes, download, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        await run_in_thread(durability.flush_directories, (self.path_for_stored(path).parent for path in sizes))
 
     async def remove_abandoned_downloads(self, stored: Container[str]) -> None:
         abandoned = [path for path in self._abandoned if path.relative_to(self.path).as_posix() not in stored]
@@ -104,14 +158,17 @@ async def download_tree(
             entries |= {paths.relative_to(entry.path, top): entry for entry in page.entries}
             revision = page.revision
     await target.omit_colliding_names(await target.try_each(entries, target.path_of))
-    await target.create_directories([name for name, entry in entries.items() if entry.type == "directory"])
+    await target.create_top(client, consistency=consistency, revision=revision)
+    await target.create_directories(entries)
     wanted = [entry for name, entry in entries.items() if not target.is_omitted(name)]
     sizes = {entry.path: entry.size for entry in wanted if entry.type == "file"}
+    links = {entry.path: entry.size for entry in wanted if stored_links.is_stored_link(entry)}
+    files = {path: size for path, size in sizes.items() if path not in links}
     with progress_reporter(progress, top) as report:
-        tally = Tally(report, sum(sizes.values()), len(sizes))
+        tally = Tally(report, sum(files.values()), len(files))
         await client.fetch_files(
             top,
-            sizes,
+            files,
             target.path_for_stored,
             tally,
             concurrency,
@@ -119,6 +176,7 @@ async def download_tree(
             consistency=consistency,
             omissions=omissions,
         )
+    await target.download_links(client, links, consistency=consistency, revision=revision)
     await target.remove_abandoned_downloads(entries)
     omissions.raise_unless_reported()
     fetched = [size for path, size in sizes.items() if path not in omissions.errors]
