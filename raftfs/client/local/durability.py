@@ -56,7 +56,7 @@ def _flush(paths: Iterable[Path]) -> None:
                 if sys.platform == "darwin":
                     last_by_device[os.fstat(descriptor).st_dev] = path
         except OSError as error:
-            if error.errno == errno.EACCES and not os.access(path, os.R_OK):
+            if error.errno == errno.EACCES and error.filename is not None:  # it could not be opened
                 is_any_unreadable = True
             elif error.errno not in _UNSUPPORTED_ERRNOS:
                 error.filename = str(path)

@@ -786,6 +786,9 @@ def _list_for_deletion(path: Path) -> list[_LocalOnlyEntry]:
     if scan.unreadable:
         raise next(iter(scan.unreadable.values()))
     entries = [*reversed(scan.extra.values()), _LocalOnlyEntry(path, None)]
+    for entry in scan.extra.values():
+        if not os.access(entry.path.parent, os.W_OK, effective_ids=os.access in os.supports_effective_ids):
+            raise OSError(errno.EACCES, os.strerror(errno.EACCES), str(entry.path))
     if sum(len(os.listdir(entry.path)) for entry in entries if entry.fingerprint is None) > len(scan.extra):
         raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY), str(path))
     return entries
