@@ -47,6 +47,7 @@ from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper, uses_session
 from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options, check_duration
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.sockets import end_when_unacked
 from raftfs.common.net.tls import client_context, explain, explain_certificate_error, refused_by_server
@@ -128,7 +129,7 @@ class Transport:
         Raises the server's error; Unavailable, DeadlineExceeded or UnknownOutcome at the deadline; BadAnswer; or the
         exception of the body's producer.
         """
-        if request.mutation:
+        if request.mutation and request.pending is None:  # one that was sent can no longer be denied
             await wait_for_clearance()
         loop = asyncio.get_running_loop()
         failover = self.failover
@@ -530,7 +531,7 @@ class Transport:
         self, work: Coroutine[None, None, None], context: contextvars.Context | None = None
     ) -> asyncio.Task[None]:
         """Run ``work`` independently of the current call, until ``aclose`` cancels it."""
-        task = asyncio.create_task(work, context=context or contextvars.Context())
+        task = asyncio.create_task(work, context=context or fresh_context())
         self._background_tasks.add(task)
         task.add_done_callback(self._background_tasks.discard)
         return task

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Self
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import AdmissionPolicy, ApiAdmissionPolicy
 from raftfs.common.http.admission_ticket import Ticket
@@ -216,7 +217,7 @@ class HttpServer:
         if self._fast_path is None:
             return None
         call = FastPathCall(self.dispatcher, writer, request)
-        return call if call.begin(self._fast_path) else None
+        return call if fresh_context().run(call.begin, self._fast_path) else None
 
     async def _dispatch_aiohttp_request(self, writer: AiohttpExchange) -> None:
         if writer.ticket is None:

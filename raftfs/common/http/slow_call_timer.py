@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 
 if TYPE_CHECKING:
     from raftfs.common.http.fast_path import FastPathCall
@@ -29,7 +30,9 @@ class SlowCallTimer:
     def add(self, call: FastPathCall, sent_s: float) -> None:
         self._sent_s[call] = sent_s
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(limits.SLOW_S, self._fall_back_overdue_calls)
+            self._timer = asyncio.get_running_loop().call_later(
+                limits.SLOW_S, self._fall_back_overdue_calls, context=fresh_context()
+            )
 
     def discard(self, call: FastPathCall) -> None:
         self._sent_s.pop(call, None)
@@ -39,7 +42,7 @@ class SlowCallTimer:
         slow_s = self._timeout.load_adjusted_timeout_s(limits.SLOW_S)
         for call, sent_s in list(self._sent_s.items()):
             if sent_s + slow_s > loop.time():
-                self._timer = loop.call_at(sent_s + slow_s, self._fall_back_overdue_calls)
+                self._timer = loop.call_at(sent_s + slow_s, self._fall_back_overdue_calls, context=fresh_context())
                 break
             del self._sent_s[call]
             call.fall_back_to_slow_path()

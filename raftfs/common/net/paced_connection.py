@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.frames import LENGTH, SHORT_BYTES, Connection
 from raftfs.common.net.send_window import SendWindow
@@ -165,7 +166,9 @@ class PacedConnection(Connection):
             if wait_s := self.window.pacing_delay_s(now_s):
                 if self._timer is not None:
                     self._timer.cancel()
-                self._timer = asyncio.get_running_loop().call_later(wait_s, self._send_queued_segments)
+                self._timer = asyncio.get_running_loop().call_later(
+                    wait_s, self._send_queued_segments, context=fresh_context()
+                )
                 return
             self._send_segment(self._pick_next_send_queue(now_s), now_s)
 

@@ -16,6 +16,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Final, TypeAlias
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, read_body
 from raftfs.common.protocol.headers import TRANSFERRING
 from raftfs.errors import RaftfsError
@@ -86,7 +87,7 @@ class LivenessProber:
             report(*last)
             return
         if server not in self._probe_tasks:
-            self._probe_tasks[server] = loop.create_task(self._run_probe(server, timeout_s))
+            self._probe_tasks[server] = loop.create_task(self._run_probe(server, timeout_s), context=fresh_context())
         self._probe_tasks[server].add_done_callback(partial(_report_probe_result, report))
 
     async def _run_probe(self, server: str, timeout_s: float) -> ProbeResult:

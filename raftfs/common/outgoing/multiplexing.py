@@ -18,6 +18,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection
 from raftfs.common.net.resolver import RESOLVER
@@ -161,7 +162,8 @@ class MultiplexedPool:
             return
         if self._not_before_s.get(node, 0.0) > asyncio.get_running_loop().time():
             return
-        task = self._connecting[node] = asyncio.get_running_loop().create_task(self._establish_connection(node, tls))
+        task = asyncio.create_task(self._establish_connection(node, tls), context=fresh_context())
+        self._connecting[node] = task
         task.add_done_callback(lambda _: self._connecting.pop(node, None))
 
     async def _establish_connection(self, node: str, tls: TlsSetting) -> None:
@@ -338,6 +340,7 @@ class MultiplexedConnection:
             deadline.stop()
         if self._callbacks.pop(number, None) is None and not future.cancelled():
             return
+        self._long_bodies.pop(number, None)  # a node that drops the request sends no response
         if self._last_response_s < sent_s < self._clock() - limits.FRAMED_SILENCE_S_MAX:
             self.connection.abort()  # the connection may be dead although the node is healthy
         elif not self.connection.closed:

@@ -14,6 +14,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.bucket_stamps import collecting_stamps
 from raftfs.client.http.pending_request import StartedRead
 from raftfs.common import http
+from raftfs.common.contexts import fresh_context
 from raftfs.common.http import HttpMetrics, Response
 from raftfs.common.http.fast_path import Continuation, FastPathCall
 from raftfs.common.http.header_names import quote_detail
@@ -261,7 +262,7 @@ class S3Gateway:
             with suppress(RaftfsError, S3Error):
                 await work
 
-        task = asyncio.create_task(run())
+        task = asyncio.create_task(run(), context=fresh_context())
         self._deferred_tasks.add(task)
         task.add_done_callback(self._deferred_tasks.discard)
 

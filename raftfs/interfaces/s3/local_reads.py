@@ -18,6 +18,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.protocol.local_reads import (
     BARRIER_TARGET,
@@ -112,7 +113,7 @@ class LocalReads:
             return False
         self._queued.append(_Read(self, client, key, leader_url, path, is_head, byte_range, on_result))
         if self._server is None:
-            self._server = asyncio.create_task(self._serve_queued())
+            self._server = asyncio.create_task(self._serve_queued(), context=fresh_context())
             self._start_reporting()
         return True
 
@@ -122,7 +123,7 @@ class LocalReads:
 
     def _start_reporting(self) -> None:
         if self._reporter is None and not self._is_closed:
-            self._reporter = asyncio.create_task(self._report_until_idle())
+            self._reporter = asyncio.create_task(self._report_until_idle(), context=fresh_context())
 
     async def _serve_queued(self) -> None:
         try:

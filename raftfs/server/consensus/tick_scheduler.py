@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from raftfs.common.contexts import fresh_context
+
 _WAIT_S_MIN: Final = 0.001  # prevents a busy loop if a tick does not clear its deadline
 
 
@@ -35,7 +37,7 @@ class TickScheduler:
         """Schedule ``work``, the cheap subset of a tick, for the end of this loop iteration, unless a tick will run."""
         if not self.is_scheduled:
             self.is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._run)
+            asyncio.get_running_loop().call_soon(self._run, context=fresh_context())
 
     def schedule(self, due_s: float) -> None:
         """Schedule a tick for ``due_s`` at the latest. Every tick calls this, so one timer is enough."""
@@ -47,7 +49,9 @@ class TickScheduler:
             self._timer.cancel()
         if not self._stopped:
             self._timer_due_s = due_s
-            self._timer = asyncio.get_running_loop().call_later(due_s - now_s, self._timer_fired)
+            self._timer = asyncio.get_running_loop().call_later(
+                due_s - now_s, self._timer_fired, context=fresh_context()
+            )
 
     def stop(self) -> None:
         self._stopped = True

@@ -18,6 +18,7 @@ import msgspec
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.overload import AdaptiveTimeout
@@ -198,7 +199,7 @@ class NodeDirectory:
         are at least ROUNDS_S_MIN apart. ``suspect`` has just failed as leader, and is chosen only if no other node
         claims to lead."""
         if self._search is None or self._search.done():
-            self._search = asyncio.create_task(self._query_all_nodes_for_leader(suspect))
+            self._search = asyncio.create_task(self._query_all_nodes_for_leader(suspect), context=fresh_context())
         # Other callers share the search, so it must survive the cancellation of this caller.
         return await asyncio.shield(self._search)
 
@@ -206,12 +207,12 @@ class NodeDirectory:
         """Search for the leader, unless that was done recently. Followers serve reads too, only with an extra round
         trip, so a frontend that gets no writes would otherwise never learn the leader."""
         if now_s >= self._next_search_s + _LEADER_REFRESH_S and (self._search is None or self._search.done()):
-            self._search = asyncio.create_task(self._query_all_nodes_for_leader(None))
+            self._search = asyncio.create_task(self._query_all_nodes_for_leader(None), context=fresh_context())
 
     def start_tracking_members(self) -> None:
         """Search regularly, so that an idle frontend learns of new members before the old ones are gone."""
         self._tracking_timer = asyncio.get_running_loop().call_later(
-            limits.CLIENT_MEMBERS_CHECK_S, self._on_tracking_timer
+            limits.CLIENT_MEMBERS_CHECK_S, self._on_tracking_timer, context=fresh_context()
         )
 
     def _on_tracking_timer(self) -> None:

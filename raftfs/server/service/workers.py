@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ParamSpec, TypeVar
 
+from raftfs.common.contexts import fresh_context
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.state import Reader
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
@@ -89,15 +90,14 @@ class DatabaseReaderThread:
 
 
 class BackgroundTasks:
-    """Tasks that outlive the call that started them, and end with the service. They run in the context in which this
-    object was created, without a caller, so that they can finish regardless of the original caller's permissions."""
+    """Tasks that outlive the call that started them, and end with the service. They run without a caller, so that they
+    can finish regardless of the original caller's permissions."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._context = contextvars.copy_context()
 
     def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        task = asyncio.create_task(work, name=name, context=self._context.copy())
+        task = asyncio.create_task(work, name=name, context=fresh_context())
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
         return task

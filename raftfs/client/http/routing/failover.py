@@ -10,7 +10,6 @@ import asyncio
 import time
 import weakref
 from collections.abc import Awaitable, Callable
-from contextvars import Context
 from typing import TypeAlias
 
 from raftfs import limits
@@ -18,6 +17,7 @@ from raftfs.client.http import responses
 from raftfs.client.http.routing.endpoints import LEADER_REQUEST
 from raftfs.client.http.routing.known_members import KnownMembers, shared_known_members
 from raftfs.client.options import Options
+from raftfs.common.contexts import fresh_context
 from raftfs.common.outgoing.liveness import PROBE_TARGET
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse
 from raftfs.errors import RaftfsError
@@ -75,7 +75,7 @@ class Failover:
     def _set_timer(self, delay_s: float) -> None:
         # The reference is weak, so that a client which was dropped without being closed stops querying.
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(delay_s, self._on_timer, weakref.ref(self), context=Context())
+        self._timer = loop.call_later(delay_s, self._on_timer, weakref.ref(self), context=fresh_context())
 
     @staticmethod
     def _on_timer(reference: weakref.ref[Failover]) -> None:
@@ -97,7 +97,7 @@ class Failover:
         if self.members.is_behind_proxy or (self._refresh is not None and not self._refresh.done()):
             return
         self.members.checked_s = time.monotonic()
-        self._refresh = asyncio.create_task(self.refresh(), name="raftfs-members", context=Context())
+        self._refresh = asyncio.create_task(self.refresh(), name="raftfs-members", context=fresh_context())
 
     async def refresh(self) -> None:
         """Update the members, and return to an endpoint that is ready again. Usually, only the leader is queried."""

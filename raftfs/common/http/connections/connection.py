@@ -17,6 +17,7 @@ from typing import Final, Protocol, cast
 
 from multidict import istr
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.http import chunked_body
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
@@ -425,11 +426,13 @@ class HttpConnection(asyncio.Protocol):
             self._should_close |= not await incoming.try_discard_rest()
             self._incoming = None
 
-        self._task = asyncio.create_task(self._run_request(serve))
+        self._task = asyncio.create_task(self._run_request(serve), context=fresh_context())
 
     def run_on_slow_path(self, request: Request) -> None:
         self._call = None
-        self._task = asyncio.create_task(self._run_request(partial(self.server.dispatcher.dispatch, request, self)))
+        self._task = asyncio.create_task(
+            self._run_request(partial(self.server.dispatcher.dispatch, request, self)), context=fresh_context()
+        )
         self._is_cancellable = request.method in READ_METHODS
         self._probe_half_closed_client()
 
@@ -470,7 +473,9 @@ class HttpConnection(asyncio.Protocol):
             spool.close()
 
         self._is_cancellable = False
-        self._task = asyncio.create_task(self._run_request(partial(self._send_rest_of_response, spool)))
+        self._task = asyncio.create_task(
+            self._run_request(partial(self._send_rest_of_response, spool)), context=fresh_context()
+        )
         self._task.add_done_callback(finish)
 
     async def _send_rest_of_response(self, spool: Spool) -> None:
@@ -511,7 +516,7 @@ class HttpConnection(asyncio.Protocol):
         self._clear_partial_request()
         data, self._buffer = self._buffer, b""
         self._transport.set_protocol(handler)
-        handler.connection_made(self._transport)
+        fresh_context().run(handler.connection_made, self._transport)  # it starts the task that handles requests
         handler.data_received(data)
         if self._half_closed:
             handler.eof_received()

@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 from multidict import CIMultiDict
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.connections.half_closed import READ_METHODS
@@ -158,7 +159,9 @@ class MultiplexedHandler:
     def track_until_drained(self, on_sent: Callable[[], None] | None) -> None:
         """Count a fast-path response as in flight until the write buffer has drained, and then call ``on_sent``."""
         if not self._unsent:
-            self._drain_task = asyncio.get_running_loop().create_task(self._wait_until_drained())
+            self._drain_task = asyncio.get_running_loop().create_task(
+                self._wait_until_drained(), context=fresh_context()
+            )
         self._unsent.append(on_sent)
 
     async def _wait_until_drained(self) -> None:
@@ -169,7 +172,7 @@ class MultiplexedHandler:
 
     def start_slow_path(self, request: Request, writer: _FrameWriter) -> None:
         request.expand_framed_write()
-        task = asyncio.get_running_loop().create_task(self._run_request(request, writer))
+        task = asyncio.get_running_loop().create_task(self._run_request(request, writer), context=fresh_context())
         self._tasks.add(task)
         if request.method in READ_METHODS:
             self.reads[writer.number] = task

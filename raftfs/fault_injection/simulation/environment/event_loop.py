@@ -18,6 +18,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import suppress
 from typing import Any, NoReturn, TypeVar
 
+from raftfs.common.contexts import PROCESS_CONTEXT
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 T = TypeVar("T")
@@ -64,6 +65,7 @@ class SimProcess:
         self._job_number = 0
         self.context = contextvars.copy_context()
         self.context.run(_current_process.set, self)
+        self.context.run(PROCESS_CONTEXT.set, self.context)
 
     def __repr__(self) -> str:
         state = "dead" if not self.alive else "paused" if self._paused else "alive"

@@ -39,7 +39,7 @@ T = TypeVar("T")
 VERIFY_INTERVAL_S: Final = 1.0  # a rollback that completes within this time can go undetected
 # The responses of other routes may name revisions that a standby hides.
 _FILE_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
-_is_verifying: Final = ContextVar("is_verifying", default=False)
+_enclosing_check: Final = ContextVar[asyncio.Task[None] | None]("enclosing_check", default=None)
 
 
 def _now_s() -> float:
@@ -85,7 +85,8 @@ class RollbackGuardedClient(MountClient):
         """Raise Diverged if a recent check shows that the store has lost revisions that this client has observed. Raise
         the store's error if the check fails, and DeadlineExceeded after ``within_s`` seconds. A check from before
         ``through_revision`` does not count as recent."""
-        if _is_verifying.get():
+        # The requests of the check cannot wait for it. A task that it has started is exempt only until it ends.
+        if self._verify_task is not None and _enclosing_check.get() is self._verify_task:
             return
         for _ in range(2):  # the first response may be from before this process was frozen
             is_due = _now_s() > self._verified_s + VERIFY_INTERVAL_S or self._is_past_bookmark(through_revision)
@@ -106,7 +107,7 @@ class RollbackGuardedClient(MountClient):
         return self._verify_task
 
     async def _verify_history_with_store(self) -> None:
-        _is_verifying.set(True)
+        _enclosing_check.set(self._verify_task)
         sent_s, newest = _now_s(), self._newest_revision
         try:
             with suppress(*legacy.NO_TIMELINES):  # during a rolling upgrade

@@ -17,6 +17,7 @@ from raftfs.client.gateway_client import (
     S3KeyClient,
 )
 from raftfs.client.options import Options, create_client_ignoring_env
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.errors import NotFound
 from raftfs.models import KeyRestriction
@@ -90,7 +91,9 @@ class AccessKeyCache:
     def start_secret_read(self, access_key: str) -> asyncio.Task[str | None]:
         """Return a task for a linearizable read of the secret, sent after this call. It is shared: do not cancel it."""
         if (task := self._queued_reads.get(access_key)) is None:
-            task = self._queued_reads[access_key] = asyncio.create_task(self._read_and_cache_secret(access_key))
+            task = self._queued_reads[access_key] = asyncio.create_task(
+                self._read_and_cache_secret(access_key), context=fresh_context()
+            )
             task.add_done_callback(partial(self._on_secret_read_done, access_key))
         return task
 

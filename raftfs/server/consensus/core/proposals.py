@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.errors import NotLeader, Outcome, Overloaded, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.server.consensus.log.entries import encode_batch
 
@@ -227,7 +228,7 @@ class ProposalQueue:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
-        self._timer = asyncio.get_running_loop().call_at(due_s, self._fail_overdue_proposals)
+        self._timer = asyncio.get_running_loop().call_at(due_s, self._fail_overdue_proposals, context=fresh_context())
 
     def _fail_overdue_proposals(self) -> None:
         """Fail the proposals that are past their deadlines, and set the timer for the next deadline."""

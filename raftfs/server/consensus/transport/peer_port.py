@@ -19,6 +19,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection
@@ -212,7 +213,9 @@ class PeerTransport:
             if record.id not in self._peers:
                 peer = self._peers[record.id] = self._new_peer(record.id, split_address(record.peer), record.uuid)
                 peer.tasks = [
-                    asyncio.create_task(self._dial_loop(peer, channel), name=f"dial-{peer.id}-{channel}")
+                    asyncio.create_task(
+                        self._dial_loop(peer, channel), name=f"dial-{peer.id}-{channel}", context=fresh_context()
+                    )
                     for channel in _CHANNELS
                 ]
 

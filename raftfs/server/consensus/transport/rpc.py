@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftfs import errors
+from raftfs.common.contexts import fresh_context
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection, PendingAnswers
 from raftfs.common.net.overload import AdaptiveTimeout
@@ -116,7 +117,7 @@ class PeerRpcServer:
         self._active_requests[connection] = self._active_requests.get(connection, 0) + 1
         if self._active_requests[connection] == _CONCURRENT_REQUESTS_MAX:
             connection.pause_reading()
-        task = asyncio.create_task(self._respond(connection, peer, header, payload))
+        task = asyncio.create_task(self._respond(connection, peer, header, payload), context=fresh_context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

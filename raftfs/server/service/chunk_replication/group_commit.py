@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.common.disk.write_tracking import describe_error
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore
@@ -122,7 +123,9 @@ class GroupCommit:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
         group = self._open_group = self._open_group or self._start_group()
         group.writes.append(
-            write := asyncio.create_task(self._workers.run(self._store.write, {digest: data}, verified=verified))
+            write := asyncio.create_task(
+                self._workers.run(self._store.write, {digest: data}, verified=verified), context=fresh_context()
+            )
         )
         del data
         if len(group.writes) == limits.GROUP_CHUNKS_MAX:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.common.paths import ROOT, normalize
 from raftfs.errors import Overloaded, Pruned
 from raftfs.server.service.authorization import AccessControl, Caller, current_caller, readable_subtrees
@@ -121,7 +122,7 @@ class WatchRegistry:
         """Return the events after a revision. Most watches are at the same revision, so they share one read."""
         page = self._pending_reads.get(since)
         if page is None:
-            page = self._pending_reads[since] = asyncio.ensure_future(self._load_events(since))
+            page = self._pending_reads[since] = asyncio.create_task(self._load_events(since), context=fresh_context())
         return await asyncio.shield(page)
 
     async def _load_events(self, since: int) -> list[Event]:

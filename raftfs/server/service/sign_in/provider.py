@@ -20,6 +20,7 @@ from joserfc.jwk import Key
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.contexts import fresh_context
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.outgoing.proxies import tls_proxy_for
@@ -227,7 +228,9 @@ class IdentityProvider:
     async def _load_once(self) -> None:
         """Wait for a load, unless one failed recently. Concurrent callers share one load, which outlives them."""
         if self._loading is None and self._monotonic_s() >= self._retry_s:
-            self._loading = asyncio.create_task(self._load_and_record(), name=f"provider {self.config.name}")
+            self._loading = asyncio.create_task(
+                self._load_and_record(), name=f"provider {self.config.name}", context=fresh_context()
+            )
         if self._loading is not None:
             await asyncio.shield(self._loading)
 
