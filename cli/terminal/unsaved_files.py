@@ -22,7 +22,7 @@ def wait_and_describe_unsaved(mount_point: Path) -> list[str]:
     # The process knows its mount point as it was typed, which may be without the symbolic links and `..` of this path.
     for mount in dict.fromkeys([mount_point.absolute(), Path(os.path.realpath(mount_point))]):
         has_ended = wait_for_mount_exit(directory, mount, _EXIT_TIMEOUT_S)
-        unsaved += [one.describe() for one in list_unsaved(directory) if one.mount == str(mount)]
+        unsaved += [one.describe() for one in list_unsaved(directory) if one.may_be_from(str(mount))]
         if not has_ended:
             unsaved.append(f"{mount} still has unsaved files; see `raftfs mount status`")
-    return unsaved
+    return list(dict.fromkeys(unsaved))

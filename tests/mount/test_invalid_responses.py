@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import json
 import os
 import random
 import subprocess
@@ -16,7 +17,7 @@ import pytest
 
 from raftfs import Client
 from tests.mount.cache.test_invalidation import MOUNT_SCRIPT, WatchProxy
-from tests.mount.conftest import SharedDirectory, wait_until_mounted
+from tests.mount.conftest import MountProcess, SharedDirectory, wait_until_mounted
 from tests.support.seeds import choose_seed
 
 pytestmark = pytest.mark.cluster
@@ -30,6 +31,7 @@ class GarblingProxy(WatchProxy):
     """Forwards all requests, but replaces the responses to those that start with ``garbled``."""
 
     garbled: tuple[bytes, ...] = ()
+    replacement = _LOGIN_PAGE
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         server_reader, server = await asyncio.open_connection("127.0.0.1", self._port)
@@ -49,7 +51,7 @@ class GarblingProxy(WatchProxy):
         async def forward_responses() -> None:
             while data := await server_reader.read(1 << 16):
                 if is_garbled:
-                    writer.write(_LOGIN_PAGE)
+                    writer.write(self.replacement)
                     break
                 writer.write(data)
             writer.close()
@@ -93,6 +95,28 @@ def test_append_with_an_invalid_response_is_applied_once(
         with pytest.raises(OSError, match="Input/output error"):
             os.fsync(file.fileno())
         proxy.garbled = ()
+    assert place.fs.read(f"{place.path}/log") == b"line\n"
+
+
+@pytest.mark.parametrize(("status", "code"), [(503, "overloaded"), (401, "unauthorized")])
+def test_append_is_applied_once_if_its_resend_is_turned_away(
+    place: SharedDirectory, tmp_path: Path, status: int, code: str
+) -> None:
+    problem = json.dumps({"code": code, "status": status, "title": code, "detail": code, "outcome": "not_applied"})
+    head = f"HTTP/1.1 {status} No\r\nContent-Type: application/problem+json\r\nContent-Length: {len(problem)}\r\n"
+    with GarblingProxy(place.fs.options.endpoints[0]) as proxy:
+        mounted = MountProcess(tmp_path / "soft", f"{proxy.url}:{place.path}", "--no-direct", "-o", "soft,timeo=30")
+        try:
+            with (mounted.directory / "log").open("ab", buffering=0) as file:
+                proxy.garbled = (b"POST /v1/transactions",)
+                file.write(b"line\n")
+                for response in (_LOGIN_PAGE, f"{head}Connection: close\r\n\r\n{problem}".encode()):
+                    proxy.replacement = response
+                    with pytest.raises(OSError, match="Errno"):
+                        os.fsync(file.fileno())
+                proxy.garbled = ()
+        finally:
+            mounted.stop()
     assert place.fs.read(f"{place.path}/log") == b"line\n"
 
 

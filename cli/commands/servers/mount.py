@@ -18,6 +18,7 @@ from raftfs.common.disk import remote_spellings
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.commands.servers import unsaved_files
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.terminal import exit_codes, output
@@ -82,6 +83,10 @@ def mount(
     revision: _Revision = None,
     at: revisions.AtOption = None,
     foreground: Annotated[bool, typer.Option("--foreground", "-f", help="Run in the foreground.")] = False,
+    keep_both: Annotated[
+        bool,
+        typer.Option("--keep-both", help="With `save`: store a conflicting file beside the other, under a new name."),
+    ] = False,
     status: Annotated[bool, typer.Option("--status", hidden=True)] = False,
     log_format: LogFormat = "plain",
     json: output.Json = False,
@@ -89,14 +94,28 @@ def mount(
     """Mount the store, or one of its directories, with FUSE. Unmount it with `raftfs umount DIR`.
 
     `raftfs mount status [DIR...]` lists the files that could not be saved and where their data is kept, and exits with
-    code 1 if there are any. To mount on a directory named `status`, write `./status`.
+    code 1 if there are any. `raftfs mount save [DIR...]` saves them, or explains why it cannot. DIR is a mount point or
+    the directory of one local copy. To mount on a directory named `status`, write `./status`.
     """
     _require_linux()
+    verb = words[0] if words else None
+    if keep_both and verb != "save":
+        raise typer.BadParameter("--keep-both is an option of `raftfs mount save`")
     if status:
-        _list_unsaved_and_fail_if_any(words or [])
+        unsaved_files.show_status(words or [])
         return
-    if words and words[0] == "status":
-        _run_status_verb(words[1:], has_mount_options=bool(options or foreground or revision or at))
+    if words == ["save"] and not keep_both and os.path.isdir("save"):  # as before there was such a command
+        output.say("mounting on ./save; to save unsaved files, run this command in another directory")
+        verb = None
+    if words and verb in ("status", "save"):
+        if options or foreground or revision or at:
+            raise typer.BadParameter(
+                f"`mount {verb}` takes no mount options. For a mount point of that name, write ./{verb}"
+            )
+        if verb == "status":
+            unsaved_files.show_status(words[1:])
+        else:
+            unsaved_files.save(words[1:], keep_both=keep_both)
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
@@ -151,14 +170,6 @@ def _require_linux() -> None:
         )
 
 
-def _run_status_verb(directories: list[str], *, has_mount_options: bool) -> None:
-    if has_mount_options:
-        raise typer.BadParameter(
-            "`mount status` takes no mount options. For a mount point of that name, write ./status"
-        )
-    _list_unsaved_and_fail_if_any(directories)
-
-
 def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
     """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
     if not revisions.is_snapshot_name(revision, at):
@@ -172,20 +183,6 @@ def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, argumen
             return await revisions.resolve_revision(client, revision, at)
 
     return {"revision": asyncio.run(look_up())}
-
-
-def _list_unsaved_and_fail_if_any(words: list[str]) -> None:
-    """List the unsaved files of the given mounts, or of all of this user's mounts. Exit with 1 if there are any."""
-    from raftfs.interfaces.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
-
-    mount_points = {str(remote_spellings.require_local(word).absolute()) for word in words}
-    unsaved = [
-        one for one in list_unsaved(default_unsaved_directory()) if not mount_points or one.mount in mount_points
-    ]
-    lines = [one.describe() for one in unsaved] or ["all files are saved"]
-    output.result({"unsaved": [one._asdict() | {"file": str(one.file)} for one in unsaved]}, *lines)
-    if unsaved:
-        raise typer.Exit(exit_codes.FAILURE)
 
 
 def _parse_urls_and_path(text: str) -> tuple[str, str]:

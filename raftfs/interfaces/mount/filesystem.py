@@ -16,7 +16,7 @@ from raftfs.interfaces.mount.cache import replies
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.budget import Budget
-from raftfs.interfaces.mount.content.unsaved_files import UnsavedCopyStore
+from raftfs.interfaces.mount.content.unsaved_writer import UnsavedCopyStore
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.handlers.hard_links import HardLinkHandler
 from raftfs.interfaces.mount.handlers.legacy import LegacySupport
@@ -131,14 +131,18 @@ class FileSystem:
         """Save everything on unmount, for at most 30 seconds: after that, old data could overwrite other machines'
         writes. If saving is slow, write local copies meanwhile, because the machine may be powered off first."""
         self._writeback.update_local_copies()
+        failed_copies = self._unsaved.failed_copies
         saving, copies = asyncio.create_task(self._retry_until_all_saved()), []
         if not (await asyncio.wait([saving], timeout=_LOCAL_COPY_DELAY_S))[0]:
             reason = "the cluster did not respond during the unmount"
             copies = [*self._writeback.write_local_copies(reason), *await self._files.write_local_copies(reason)]
+            failed_copies = self._unsaved.failed_copies
             if not (await asyncio.wait([saving], timeout=_UNMOUNT_TIMEOUT_S - _LOCAL_COPY_DELAY_S))[0]:
                 saving.cancel()
                 return
         await saving
+        if self._unsaved.failed_copies > failed_copies:
+            return  # a file was rejected in the end, and its earlier copy is the only one
         for directory in copies:
             self._unsaved.delete_copy(directory)
 

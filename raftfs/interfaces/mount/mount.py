@@ -29,10 +29,10 @@ from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.block_cache import BLOCK_BYTES, BlockCache
 from raftfs.interfaces.mount.content.budget import Budget
 from raftfs.interfaces.mount.content.unsaved_files import (
-    UnsavedCopyStore,
     default_unsaved_directory,
     hold_mount_running_lock,
 )
+from raftfs.interfaces.mount.content.unsaved_writer import UnsavedCopyStore
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.filesystem import FileSystem
 from raftfs.interfaces.mount.kernel import errnos
@@ -139,9 +139,9 @@ class Mount:
             locks = FileLockManager(view)
             stack.push_async_callback(locks.close)
             unsaved = default_unsaved_directory()
-            stack.enter_context(hold_mount_running_lock(unsaved, self._directory))
+            lock_name = stack.enter_context(hold_mount_running_lock(unsaved, self._directory))
             directory_locks = DirectoryLocks(view, locks, self._directory)
-            local_copies = UnsavedCopyStore(unsaved, self._directory, self._budget)
+            local_copies = UnsavedCopyStore(unsaved, self._directory, self._budget, lock_name, store.bookmark_so_far)
             files = FileSystem(view, locks, directory_locks, local_copies, disk_cache, self._budget)
             await files.legacy.poll_format()
             invalidator = CacheInvalidator(view)

@@ -42,7 +42,8 @@ from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.budget import Budget
 from raftfs.interfaces.mount.content.file_content import UNSAVED_AGE_S_MAX
-from raftfs.interfaces.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore
+from raftfs.interfaces.mount.content.unsaved_changes import WRITTEN_UNDER_LOCK, Changes
+from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy, UnsavedCopyStore
 from raftfs.interfaces.mount.kernel import errnos
 from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.store_client import (
@@ -309,11 +310,9 @@ class Writeback:
             data = b"" if node.content is None else node.content.new_file_data()
             if (path := self._tree.path(node)) is None:
                 item = _BatchItem(node, node.entry.path, {}, data)
-                if (rejection := self._rejections.get(node)) is None:
-                    self._write_local_copy(item, _PARENT_DELETED_REASON)
-                else:
-                    self._back_up_rejected_file(item, rejection.error)
-                    del self._rejections[node]  # so that ``_dequeue_and_delete_local_copy`` does not delete the copy
+                rejection = self._rejections.get(node)
+                reason = _PARENT_DELETED_REASON if rejection is None else without_operation_index(str(rejection.error))
+                self._write_final_copy(item, reason)
                 node.save_errno = errno.ENOENT
                 self._dequeue_and_delete_local_copy(node)
                 continue
@@ -430,9 +429,10 @@ class Writeback:
             (node, self._tree.path(node)) for node in self._queued if node.content and node not in self._rejections
         )
         return [
-            self._unsaved.write_copy(path, LocalCopy(node.size, [(0, node.content.new_file_data())]), reason)
-            for node, path in saved if path is not None and node.content is not None
-        ]  # fmt: skip
+            self._write_retried_copy(_BatchItem(node, path, {}, node.content.new_file_data()), reason)
+            for node, path in saved
+            if path is not None and node.content is not None
+        ]
 
     def update_local_copies(self) -> None:
         """Replace the local copies of rejected files that have changed since their rejection."""
@@ -440,10 +440,12 @@ class Writeback:
             path = self._tree.path(node)
             if node.content is not None and path is not None:
                 item = _BatchItem(node, path, {}, node.content.new_file_data())
-                content_hash, directory = self._back_up_rejected_file(item, rejection.error)
+                content_hash, directory = self._back_up_rejected_file(item, rejection.error, is_final=True)
                 self._rejections[node] = rejection._replace(content_hash=content_hash, folder=directory)
 
-    def _back_up_rejected_file(self, item: _BatchItem, error: RaftfsError) -> tuple[int, Path | None]:
+    def _back_up_rejected_file(
+        self, item: _BatchItem, error: RaftfsError, *, is_final: bool = False
+    ) -> tuple[int, Path | None]:
         """Write a local copy of a rejected file, unless the existing copy has the same data and reason. Return the
         ``content_hash`` and ``folder`` for ``_RejectedCreate``."""
         before = self._rejections.get(item.node)
@@ -451,8 +453,14 @@ class Writeback:
         if before is not None and before.content_hash == content_hash:
             return content_hash, before.folder
         reason = without_operation_index(str(error))  # the transaction had no other file
-        directory = self._write_local_copy(item, reason)
-        if before is not None:
+        failed_copies = self._unsaved.failed_copies
+        directory = self._write_retried_copy(item, reason)
+        if self._unsaved.failed_copies > failed_copies:
+            content_hash = 0  # so that the next rejection tries again
+            if before is not None and before.folder is not None and not is_final:
+                self._unsaved.delete_copy(directory)  # one marker or outdated copy is enough while the mount runs
+                directory = before.folder
+        elif before is not None:
             self._unsaved.delete_copy(before.folder)
         return content_hash, directory
 
@@ -472,17 +480,40 @@ class Writeback:
         if node.parent is not None:
             self._rejected_in[node.parent] = now_s
 
-    def _write_local_copy(self, item: _BatchItem, reason: str) -> Path | None:
-        """Write a local copy of a file, and return the copy's directory. Directories are not copied."""
+    def _write_retried_copy(self, item: _BatchItem, reason: str) -> Path | None:
+        """Write a local copy of a file that stays queued, and return its location. Directories are not copied."""
         if item.node.is_directory:
             return None
-        copy = LocalCopy(len(item.data), [(0, item.data)])
+        return self._unsaved.write_copy(item.path, self._to_local_copy(item), reason, is_retried=True)
+
+    def _write_final_copy(self, item: _BatchItem, reason: str) -> None:
+        if item.node.is_directory:
+            return
+        copy = self._to_local_copy(item)
+        copy = copy.with_obstacle(copy.changes.obstacle or reason)
+        failed_copies = self._unsaved.failed_copies
         # Closing a journal waits for its save, unlike closing the other files.
-        return self._unsaved.write_copy(item.path, copy, reason, is_reported=item.node in self._journals)
+        self._unsaved.write_copy(item.path, copy, reason, is_reported=item.node in self._journals)
+        if self._unsaved.failed_copies > failed_copies:
+            self._rejections.pop(item.node, None)  # so that its earlier copy is not deleted
+
+    def _to_local_copy(self, item: _BatchItem) -> LocalCopy:
+        new_directories = {
+            path: dict(directory.metadata)
+            for directory in _ancestors_upward(item.node)
+            if directory.is_new and (path := self._tree.path(directory)) is not None
+        }
+        changes = Changes(
+            obstacle=WRITTEN_UNDER_LOCK if item.node in self._journals else "",
+            content_type=item.node.entry.content_type,
+            metadata_changes=dict(item.node.metadata),
+            new_directories=new_directories,
+        )
+        return LocalCopy(len(item.data), [(0, item.data)], changes)
 
     def _discard_to_local_copy(self, item: _BatchItem, error: RaftfsError, reason: str) -> None:
         """Drop an inode that can never be saved: write a local copy, detach it, and fail its open descriptors."""
-        self._write_local_copy(item, reason)
+        self._write_final_copy(item, reason)
         item.node.save_errno = errnos.errno_for(error)
         if (
             reason != _PARENT_DELETED_REASON and item.node not in self._journals

@@ -17,12 +17,8 @@ from raftfs.interfaces.csi.node.staged_volume import MountSpec, StagedVolume
 from raftfs.interfaces.csi.node.unsaved_index import UnsavedIndex
 from raftfs.interfaces.csi.node.volume_limits import NodeLimits, VolumeLimits
 from raftfs.interfaces.mount.content.budget import Budget
-from raftfs.interfaces.mount.content.unsaved_files import (
-    LocalCopy,
-    UnsavedCopyStore,
-    default_unsaved_directory,
-    list_unsaved,
-)
+from raftfs.interfaces.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
+from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy, UnsavedCopyStore
 from tests.csi.node.machine import QUOTA_BYTES, Machine
 from tests.support.clusters import wait_until
 

@@ -53,7 +53,7 @@ async def tenants(scenario: KubernetesScenario) -> None:
         await greedy.kubernetes.delete_pods("one-too-many")
 
         mounter = await pod_name(scenario, MOUNTER)
-        await _fill_the_volume(greedy, mounter, volume)
+        await _fill_the_volume(greedy, admin, mounter, volume)
         await _exceed_the_memory(greedy, admin, volume)
         await modest.kubernetes.execute("bystander", "dd", "if=/dev/zero", "of=/data/file", "count=1", "conv=fsync")
         await _move_a_volume(greedy, modest)
@@ -67,7 +67,7 @@ async def tenants(scenario: KubernetesScenario) -> None:
     await release.upgrade({})
 
 
-async def _fill_the_volume(greedy: Tenant, mounter: str, volume: str) -> None:
+async def _fill_the_volume(greedy: Tenant, admin: AsyncClient, mounter: str, volume: str) -> None:
     """Two of six rejected uploads fit into the limit. The manual's commands recover one."""
     scenario = greedy.scenario
     await greedy.kubernetes.execute("hog", "python", "-c", _RETRY_UPLOADS)
@@ -80,10 +80,12 @@ async def _fill_the_volume(greedy: Tenant, mounter: str, volume: str) -> None:
     copies = await _unsaved_copies(scenario, mounter, volume)
     expect(len(copies) == 2, f"the node keeps these copies: {copies}")
     (node,) = (one["metadata"]["name"] for one in await scenario.kubernetes.list("nodes"))
-    commands = manual.example("Unsaved files", "kubectl cp").replace("NODE", node).replace("COPY", copies[0])
+    commands = manual.example("Unsaved files", "mount save").replace("NODE", node).replace("COPY", copies[0])
+    commands = commands.replace("raftfs-secrets/", f"{scenario.release.secrets}/")
+    await admin.admin.quotas.set(f"/volumes/{volume}", bytes_max=2 * _UPLOAD_BYTES)
     await scenario.kubernetes.run("bash", "-euo", "pipefail", "-c", commands)
-    (recovered,) = (scenario.kubernetes.folder / "recovered").iterdir()
-    expect(recovered.read_bytes() == bytes(_UPLOAD_BYTES), "the recovered file differs")
+    uploads = [await admin.read(f"/volumes/{volume}/upload-{number}") for number in range(6)]
+    expect(uploads.count(bytes(_UPLOAD_BYTES)) == 1, "the recovered file differs")
     expect(copies[0] not in await _unsaved_copies(scenario, mounter, volume), "the recovered copy was not deleted")
     await greedy.wait_for_event(node, f"/volumes/{volume}/upload-")
 

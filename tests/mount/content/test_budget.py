@@ -13,8 +13,9 @@ import pytest
 
 from raftfs import limits
 from raftfs.interfaces.mount.content.budget import Budget
-from raftfs.interfaces.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore, list_unsaved
+from raftfs.interfaces.mount.content.unsaved_files import list_unsaved
 from raftfs.interfaces.mount.content.unsaved_limits import CountedCopy, choose_evictions
+from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy, UnsavedCopyStore
 from tests.mount.conftest import MountProcess, SharedDirectory
 
 MIB = 1 << 20

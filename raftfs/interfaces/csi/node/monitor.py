@@ -80,13 +80,13 @@ class Monitor:
         """Report unsaved files in Events of the Node, because their pods may be gone, and delete expired copies."""
         groups: dict[tuple[str, bool], list[UnsavedFile]] = {}
         for mount_point, files in (await self._unsaved.by_mount_point()).items():
-            if Path(mount_point).is_relative_to(self._state_directory):
+            if not mount_point or Path(mount_point).is_relative_to(self._state_directory):
                 for file in files:
                     groups.setdefault((mount_point, file.is_reported), []).append(file)
         self._reports = {key: report for key, report in self._reports.items() if key in groups}
         for key, files in groups.items():
             if _is_due(self._reports.get(key), files[-1]):
-                self._reports[key] = _Report(files[-1].record.file, time.monotonic())
+                self._reports[key] = _Report(files[-1].record.copy, time.monotonic())
                 await self._report_unsaved(files[-1])
         await self._unsaved.expire(self._expiry_s)
 
@@ -95,8 +95,8 @@ class Monitor:
         if example.is_reported:
             fate = "The copy is deleted when it expires or newer ones need the space"
         else:
-            fate = "This may be the only copy, so it stays until you delete it"
-        hint = "Run `raftfs mount --status` in this node's mounter pod to list all unsaved files"
+            fate = "It stays until you save or delete it"
+        hint = "Run `raftfs mount status` in this node's csi-node pod to list all unsaved files"
         await self._warn(node, "UnsavedFiles", f"{example.record.describe()}. {fate}. {hint}")
 
     async def _warn(self, about: Object, reason: str, message: str) -> None:
@@ -110,7 +110,7 @@ def _is_due(last: _Report | None, newest: UnsavedFile) -> bool:
         return True
     if time.monotonic() < last.time_s + limits.CSI_UNSAVED_EVENT_S:
         return False
-    return not newest.is_reported or newest.record.file != last.newest
+    return not newest.is_reported or newest.record.copy != last.newest
 
 
 def _describe_death(volume: StagedVolume) -> str:

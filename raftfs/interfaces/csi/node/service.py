@@ -168,7 +168,9 @@ class NodeService:
         if mounts[target].device != volume.live_device(mounts):
             problems.append("the pod's mount has died: delete the pod")
         if unsaved := (await self._unsaved.by_mount_point()).get(str(volume.mount_point)):
-            problems.append(f"unsaved files on this node: {len(unsaved)}; see `raftfs mount --status` in the mounter")
+            problems.append(
+                f"unsaved files on this node: {len(unsaved)}; see `raftfs mount status` in its csi-node pod"
+            )
         try:
             quota = await self._fetch_quota(spec.path, volume.token())
             usage = [_usage(quota.counted_bytes, quota.bytes_max, messages.BYTES)]

@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import shutil
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, read_record
+from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, delete_copy, finish_deletions, read_record
 from raftfs.interfaces.mount.content.unsaved_limits import list_counted, parse_name
 
 log = logging.getLogger("raftfs.csi")
@@ -27,11 +26,11 @@ class UnsavedFile(NamedTuple):
 class UnsavedIndex:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._by_name: dict[str, UnsavedFile | None] = {}  # None for a corrupt record
+        self._by_name: dict[str, UnsavedFile] = {}
         self._lock = asyncio.Lock()
 
     async def by_mount_point(self) -> dict[str, list[UnsavedFile]]:
-        """Return the current unsaved files of each mount point, oldest first."""
+        """Return the current unsaved files of each mount point, oldest first. An unknown mount point is ""."""
         async with self._lock:
             return await asyncio.to_thread(self._refresh)
 
@@ -47,17 +46,13 @@ class UnsavedIndex:
                 self._read_into(by_name, name)
             if (file := by_name.get(name)) is not None:
                 found.setdefault(file.record.mount, []).append(file)
-        self._by_name = by_name
+        # A copy also looks damaged while a mount of an older release is writing it.
+        self._by_name = {name: file for name, file in by_name.items() if file.record.state != "damaged"}
         return found
 
-    def _read_into(self, by_name: dict[str, UnsavedFile | None], name: str) -> None:
+    def _read_into(self, by_name: dict[str, UnsavedFile], name: str) -> None:
         """Add a copy, unless it is still being written."""
-        try:
-            record = read_record(self._directory / name)
-        except (ValueError, TypeError, KeyError) as error:  # after a power failure, it must not hide the others
-            log.warning("the record of the unsaved file in %s is corrupt: %s", self._directory / name, error)
-            by_name[name] = None
-            return
+        record = read_record(self._directory / name)
         if record is not None:
             counted = parse_name(name)
             by_name[name] = UnsavedFile(record, is_reported=counted is not None and counted.is_reported)
@@ -67,6 +62,7 @@ class UnsavedIndex:
         await asyncio.to_thread(self._expire, time.time() - age_s_max)
 
     def _expire(self, before_s: float) -> None:
+        finish_deletions(self._directory)
         for copy in list_counted(self._directory):
             if not copy.is_reported:
                 continue
@@ -74,5 +70,5 @@ class UnsavedIndex:
             with suppress(FileNotFoundError):  # a mount has just evicted it
                 if directory.stat().st_mtime >= before_s:
                     return  # the remaining ones are newer
-                shutil.rmtree(directory)
+                delete_copy(directory)
                 log.warning("deleted the expired copy of a rejected write in %s", directory)

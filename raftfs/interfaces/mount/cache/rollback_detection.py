@@ -122,6 +122,10 @@ class RollbackGuardedClient(MountClient):
         finally:
             self._verify_task = None
 
+    def bookmark_so_far(self) -> Bookmark | None:
+        """Return the latest position that is known to be in the history that this client has observed."""
+        return self._position
+
     def note_revision(self, revision: StoreRevision) -> None:
         self._newest_revision = max(self._newest_revision, revision)
 

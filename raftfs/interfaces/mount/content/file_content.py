@@ -29,6 +29,7 @@ from raftfs.errors import (
     LeaseLost,
     NotADirectory,
     NotFound,
+    ObjectLocked,
     PreconditionFailed,
     Pruned,
     QuotaExceeded,
@@ -49,11 +50,11 @@ from raftfs.interfaces.mount.content.dirty_extents import (
     RemoteExtent,
     SpilledExtent,
     UnchangedExtent,
-    ZeroExtent,
 )
 from raftfs.interfaces.mount.content.readahead import FileVersionReader
 from raftfs.interfaces.mount.content.unlinked_data import SPILL_THRESHOLD_BYTES, SpillFile, SpillSpace, spill_directory
-from raftfs.interfaces.mount.content.unsaved_files import LocalCopy
+from raftfs.interfaces.mount.content.unsaved_changes import BaseVersion, ByteRange, Changes, Contents
+from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.kernel.channel import FuseError
 from raftfs.interfaces.mount.locking.file_locks import FileLockManager
@@ -77,6 +78,7 @@ is durable after 10 seconds, which leaves the rest of that time to the save."""
 _PAGE_BYTES: Final = mmap.PAGESIZE
 _APPEND_WAIT_S_MAX: Final = 0.5  # how long a save waits for the second part of an append
 _COPY_FETCH_TIMEOUT_S: Final = 5.0  # for stored data that a local copy needs
+_COPY_FETCH_BYTES_MAX: Final = EXTENT_BYTES_MAX
 _CONCURRENT_UPLOADS: Final = 3  # extents that are uploaded while the program continues to write
 _EXTENTS_MAX: Final = limits.COMPOSE_PARTS_MAX // 4  # more dirty extents than this trigger a save
 _ZERO_PARTS_MAX: Final = limits.COMPOSE_PARTS_MAX // 2  # parts per hole
@@ -92,6 +94,8 @@ HOLE_BYTES_MAX: Final = _ZERO_PARTS_MAX * _ZERO_PART_BYTES_MAX
 """The most that a file can be extended by at once, because a save lists every part of a hole."""
 
 _NO_FILE_ERRORS: Final = (NotFound, IsADirectory, NotADirectory)
+_FINAL_REJECTIONS: Final = (PreconditionFailed, TooLarge, ObjectLocked, InvalidRequest, *_NO_FILE_ERRORS)
+"""The store decides these after it has looked up the idempotency key, so they hold for all attempts of a request."""
 
 
 class FileContent:
@@ -119,6 +123,8 @@ class FileContent:
         self._staged = store.new_upload_group()  # the finished uploads that no save has consumed
         # An append with an unknown outcome, which the next save resends. ``_dirty.appended`` starts with its data.
         self._pending_append: PreparedAppend | None = None
+        # The version on which that append is conditional. A newer ``_version`` may already contain its data.
+        self._pending_append_base = node.observed
         # If a new version was sent with an unknown outcome: the revision of the version that it was to replace. No
         # remote extents are added until a save succeeds, so that save has consumed either all uploads or none.
         self._uncertain_save_base: int | None = None
@@ -464,25 +470,54 @@ class FileContent:
         self._rebase_onto_inode_version()
 
     async def to_local_copy(self, *, fetch_bytes_max: float = 0) -> LocalCopy:
-        """Return the file's data for a local copy, and try briefly to fetch this much of the stored data for it."""
+        """Return the changes for a local copy. If the unchanged data is at most this long, try briefly to fetch it, so
+        that the copy is the whole file."""
+        version = self._version
+        obstacle = ""
+        if self._pending_append is not None and Contents.of(self._pending_append_base.entry) != Contents.of(
+            version.entry
+        ):
+            fetch_bytes_max = 0
+            if self._dirty.has_in_place_changes:
+                obstacle = "the stored file may already have some of the appended data"
+            else:
+                version = self._pending_append_base
+        entry = version.entry
         extents: list[tuple[int, bytes | bytearray]] = []
-        missing, stored_size = 0, self._version.entry.size
-        for extent in list(self._dirty.extents_in_range(stored_size)):
-            size = extent.stop - extent.start
+        unchanged: list[ByteRange] = []
+        lost: list[ByteRange] = []
+        for extent in self._dirty.extents_in_range(entry.size):
             if isinstance(extent, BufferedExtent | SpilledExtent):
                 extents.append((extent.start, extent.data))
-            elif isinstance(extent, UnchangedExtent) and size <= min(fetch_bytes_max, EXTENT_BYTES_MAX):
-                fetch_bytes_max -= size
-                try:
-                    async with asyncio.timeout(_COPY_FETCH_TIMEOUT_S):
-                        extents.append((extent.start, await self._read_version(extent.start, extent.stop)))
-                except (RaftfsError, FuseError, TimeoutError):
-                    missing += size
-            elif not isinstance(extent, ZeroExtent):
-                missing += size
-        return LocalCopy(
-            self.size, [*extents, (self._dirty.size_before_appends(stored_size), self._dirty.appended)], missing
+            elif isinstance(extent, UnchangedExtent):
+                unchanged.append(ByteRange(extent.start, extent.stop))
+            elif isinstance(extent, RemoteExtent):
+                lost.append(ByteRange(extent.start, extent.stop))
+        extents.append((self._dirty.size_before_appends(entry.size), self._dirty.appended))
+        base = BaseVersion(entry.path, version.revision, Contents.of(entry), entry.metadata)
+        changes = Changes(
+            base=None if self._node.is_new else base,
+            unchanged=unchanged,
+            lost=lost,
+            is_append=not self._dirty.has_in_place_changes,
+            obstacle=obstacle,
+            content_type=entry.content_type,
+            metadata_changes=dict(self._node.metadata if self._node.is_new else self._node.pending_metadata),
         )
+        copy = LocalCopy(self._dirty.size(entry.size), extents, changes)
+        if lost or copy.missing_bytes() > min(fetch_bytes_max, _COPY_FETCH_BYTES_MAX):
+            return copy
+        return copy._replace(fetched=await self._try_fetch(unchanged))
+
+    async def _try_fetch(self, ranges: list[ByteRange]) -> list[tuple[int, bytes]]:
+        """Return all these ranges of the current version, or none."""
+        contents = Contents.of(self._version.entry)
+        try:
+            async with asyncio.timeout(_COPY_FETCH_TIMEOUT_S):
+                fetched = [(start, await self._read_version(start, stop)) for start, stop in ranges]
+        except (RaftfsError, FuseError, TimeoutError):
+            return []
+        return fetched if Contents.of(self._version.entry) == contents else []
 
     async def discard_changes(self, *, fetch_bytes_max: float) -> LocalCopy | None:
         """Discard all changes, so that programs see the stored version. Return a copy of the file with the changes, or
@@ -520,7 +555,9 @@ class FileContent:
         A request with an unknown outcome is resent unchanged; its idempotency key prevents a duplicate append.
         """
         prepared, version = self._pending_append, self._version.entry
+        is_resend = prepared is not None
         if prepared is None:
+            self._pending_append_base = self._version
             prepared = self._pending_append = await self._store.prepare_append(
                 path,
                 version.revision,
@@ -532,7 +569,8 @@ class FileContent:
         try:
             result = await self._store.send_append(prepared)
         except RaftfsError as error:
-            if not may_have_been_applied(error):
+            # A resend that is turned away, for example under overload, says nothing about the earlier attempt.
+            if isinstance(error, _FINAL_REJECTIONS) or not (is_resend or may_have_been_applied(error)):
                 self._pending_append = None
             raise
         self._pending_append = None

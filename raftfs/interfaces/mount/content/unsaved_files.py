@@ -1,68 +1,104 @@
-"""Local copies of files that could not be saved to the store, retained in a private directory for manual recovery.
+"""The private directory with the local copies of files that mounts could not save. Each copy is a subdirectory with:
 
-Each copy is a subdirectory with the file's data, and an ``about.json`` with its store path and the reason. Older
-releases reject unknown fields in that file. ``unsaved_limits`` decides which copies a mount with limits deletes.
+- ``bytes/NAME`` if the copy is the whole file, or else ``partial``, which has the changed bytes at their offsets;
+- ``changes.json``, a ``Manifest``;
+- ``about.json``, which is written last. Older releases reject unknown fields in it.
+
+Releases up to 0.4.0 wrote no manifest, and used ``bytes/NAME`` for partial copies too. If the disk has no space for a
+copy, an empty *loss marker* takes its place, whose name tells which file it was.
+
+``unsaved_writer`` writes copies, ``unsaved_limits`` decides which to evict, and ``unsaved_recovery`` saves them.
 """
 
 from __future__ import annotations
 
 import fcntl
 import json
-import logging
-import math
 import os
+import re
 import shutil
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import datetime
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
+from urllib.parse import quote, unquote
 
-from raftfs import limits
+import msgspec
+
+from raftfs.common.disk import fsync
+from raftfs.common.disk.private_files import replace_private
 from raftfs.interfaces.mount.content import unsaved_limits
-from raftfs.interfaces.mount.content.budget import Budget
+from raftfs.interfaces.mount.content.unsaved_changes import Manifest
 
-log = logging.getLogger(__name__)
+ABOUT_FILE: Final = "about.json"
+MANIFEST_FILE: Final = "changes.json"
+PARTIAL_FILE: Final = "partial"
 
-_ABOUT_FILE: Final = "about.json"
 _DATA_DIRECTORY: Final = "bytes"
+_DELETED_SUFFIX: Final = ".deleted"
+_COPY_NAME: Final = re.compile(r"[0-9]{8}-[0-9]{6}-")
+_LOSS_MARKER: Final = re.compile(r"[0-9-]+lost-(?P<owner>[0-9a-f]{12})-(?P<path>.*)\.lost")
+_MARKER_PATH_CHARS_MAX: Final = 180
 _LOCK_FILE_PREFIX: Final = "mounted-"  # of the files that ``hold_mount_running_lock`` locks
 _POLL_INTERVAL_S: Final = 0.05
-_DISK_BLOCK_BYTES: Final = 4096
-_OVERHEAD_BLOCKS: Final = 3  # of a copy: two directories and its record
+
+CopyState: TypeAlias = Literal["whole", "changes", "fragments", "damaged", "lost"]
+"""The store can complete ``changes``, but not ``fragments``. ``lost`` is the state of a loss marker."""
 
 
-class LocalCopy(NamedTuple):
-    """A file's length and its (offset, data) extents. Gaps are zeros, except for ``missing_bytes`` not held locally."""
-
-    size: int
-    extents: list[tuple[int, bytes | bytearray]]
-    missing_bytes: int = 0
-
-    def disk_bytes(self) -> int:
-        """Return about how much disk space the copy takes. Gaps take none."""
-        blocks = _OVERHEAD_BLOCKS
-        for start, data in self.extents:
-            blocks += math.ceil((start % _DISK_BLOCK_BYTES + len(data)) / _DISK_BLOCK_BYTES)
-        return blocks * _DISK_BLOCK_BYTES
-
-
-class UnsavedFileRecord(NamedTuple):
-    """Describes the local copy of an unsaved file: its ``path`` in the store, the ``mount`` point through which it was
-    written, the local ``file`` with its data, and the number of ``missing_bytes`` that only the store has."""
-
+class About(msgspec.Struct):
     path: str
     mount: str
     why: str
     time_s: float
     missing_bytes: int
-    file: Path
+
+
+class UnsavedFileRecord(NamedTuple):
+    """Describes the local ``copy`` of an unsaved file: its ``path`` in the store, and the ``mount`` point through which
+    it was written. Either is empty if it is unknown. ``file`` is None unless the copy is the whole file."""
+
+    copy: Path
+    state: CopyState
+    path: str = ""
+    mount: str = ""
+    why: str = ""
+    time_s: float = 0.0
+    missing_bytes: int = 0
+    file: Path | None = None
+
+    def may_be_from(self, mount: str) -> bool:
+        if marker := _LOSS_MARKER.fullmatch(self.copy.name):
+            return marker["owner"] == unsaved_limits.owner_of(mount)
+        return self.mount in (mount, "")
 
     def describe(self) -> str:
-        missing = f", except for {self.missing_bytes} bytes that are only in the store" if self.missing_bytes else ""
-        return f"{self.path} could not be saved: {self.why}. Its contents are in {self.file}{missing}"
+        reason = f": {self.why}" if self.why else ""
+        return f"{self.path or 'a file'} could not be saved{reason}. {self.advice()}"
+
+    def advice(self) -> str:
+        match self.state:
+            case "whole":
+                return f"Save it with `raftfs mount save`. Its contents are in {self.file}"
+            case "changes":
+                return f"Save it with `raftfs mount save`. Only its changes are kept, in {self.copy}"
+            case "fragments":
+                return (
+                    f"Only fragments are kept, with zeros in place of {self.missing_bytes} bytes, so do not upload "
+                    f"them. Write the file again, or extract what you need, and then delete {self.copy}"
+                )
+            case "damaged":
+                return (
+                    "Its local copy is damaged or unfinished, so do not upload it. Extract what you need, and then "
+                    f"delete {self.copy}"
+                )
+            case "lost":
+                return (
+                    "No copy is kept, because the local disk was full or failed. Write the file again, and then "
+                    f"delete {self.copy}"
+                )
 
 
 def default_unsaved_directory() -> Path:
@@ -83,25 +119,120 @@ def list_unsaved(directory: Path) -> Iterator[UnsavedFileRecord]:
 
 
 def read_record(copy: Path) -> UnsavedFileRecord | None:
-    """Return None for a copy that is being written or deleted, and for a lock file."""
-    try:
-        fields = json.loads((copy / _ABOUT_FILE).read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
+    """Return None for a copy that is being written or deleted, and for anything else in the directory."""
+    if marker := _LOSS_MARKER.fullmatch(copy.name):
+        return UnsavedFileRecord(copy, "lost", unquote(marker["path"]))
+    if copy.name.endswith(_DELETED_SUFFIX):
         return None
-    return UnsavedFileRecord(**fields, file=_copy_data_file_path(copy, fields["path"]))
+    record = UnsavedFileRecord(copy, "damaged")
+    try:
+        if not (copy / ABOUT_FILE).exists() and not _was_abandoned(copy):
+            return None
+        about = msgspec.convert(json.loads((copy / ABOUT_FILE).read_bytes()), About)
+        record = record._replace(**msgspec.structs.asdict(about))
+        return _with_state(record)
+    except (OSError, ValueError, msgspec.DecodeError):
+        return record if copy.is_dir() else None
+
+
+def _was_abandoned(copy: Path) -> bool:
+    return bool(_COPY_NAME.match(copy.name)) and any(copy.iterdir()) and not is_locked(copy)
+
+
+def _with_state(record: UnsavedFileRecord) -> UnsavedFileRecord:
+    manifest = read_manifest(record.copy)
+    if record.missing_bytes and (manifest is None or manifest.changes.lost):
+        return record._replace(state="fragments")
+    data = record.copy / PARTIAL_FILE if record.missing_bytes else whole_file_path(record.copy, record.path)
+    size = data.stat().st_size
+    if manifest is not None and size != manifest.size:
+        return record._replace(state="damaged")
+    if record.missing_bytes:
+        return record._replace(state="changes")
+    return record._replace(state="whole", file=data)
+
+
+def read_manifest(copy: Path) -> Manifest | None:
+    """Return None for a copy of release 0.4.0 or earlier."""
+    try:
+        return msgspec.json.decode((copy / MANIFEST_FILE).read_bytes(), type=Manifest)
+    except FileNotFoundError:
+        return None
+
+
+def write_manifest(copy: Path, manifest: Manifest) -> None:
+    replace_private(copy / MANIFEST_FILE, msgspec.json.encode(manifest))
+    flush_directory(copy)
+
+
+def whole_file_path(copy: Path, path: str) -> Path:
+    return copy / _DATA_DIRECTORY / path.rpartition("/")[2]
+
+
+def loss_marker_name(time_prefix: str, owner: str, path: str) -> str:
+    quoted = quote(path, safe="")
+    if len(quoted) > _MARKER_PATH_CHARS_MAX:
+        quoted = "..." + quoted[-_MARKER_PATH_CHARS_MAX:]
+    return f"{time_prefix}lost-{owner}-{quoted}.lost"
+
+
+def delete_copy(copy: Path) -> None:
+    """Delete a copy or loss marker durably. An interruption leaves nothing that looks like a damaged copy."""
+    if copy.is_dir():
+        with suppress(OSError):  # a full disk may have no space for the new name
+            copy = copy.rename(copy.with_name(copy.name + _DELETED_SUFFIX))
+            flush_directory(copy.parent)
+        shutil.rmtree(copy)
+    else:
+        copy.unlink(missing_ok=True)
+
+
+def finish_deletions(directory: Path) -> None:
+    for copy in directory.glob(f"*{_DELETED_SUFFIX}"):
+        shutil.rmtree(copy, ignore_errors=True)
+
+
+def flush_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fsync.sync_disposable(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def is_locked(path: Path) -> bool:
+    try:
+        descriptor = os.open(path, os.O_RDONLY)
+    except FileNotFoundError:
+        return False
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(descriptor)
+    return False
 
 
 @contextmanager
-def hold_mount_running_lock(directory: Path, mount: Path) -> Iterator[None]:
-    """Hold a lock on a file that names the mount point, for as long as the process may have unsaved data."""
+def hold_mount_running_lock(directory: Path, mount: Path) -> Iterator[str | None]:
+    """Hold a lock on a file that names the mount point, for as long as the process may have unsaved data. Yield the
+    file's name."""
+    name = None
     with ExitStack() as stack:
         with suppress(OSError):  # the machine may have no writable location for it
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-            file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix=_LOCK_FILE_PREFIX, dir=directory))
+            prefix = _lock_file_prefix(mount)
+            file = stack.enter_context(tempfile.NamedTemporaryFile("wb", buffering=0, prefix=prefix, dir=directory))
             fcntl.flock(file, fcntl.LOCK_EX)
-            file.write(str(mount))
-            file.flush()
-        yield
+            name = Path(file.name).name
+            file.write(os.fsencode(mount))
+        yield name
+
+
+def _lock_file_prefix(mount: Path) -> str:
+    """The name identifies the mount even if a full disk leaves the file empty. Older releases use only the contents."""
+    return f"{_LOCK_FILE_PREFIX}{unsaved_limits.owner_of(str(mount))}-"
 
 
 def wait_for_mount_exit(directory: Path, mount: Path, within_s: float) -> bool:
@@ -118,7 +249,7 @@ def _is_lock_held_by_mount(file: Path, mount: Path) -> bool:
     """Return True if the lock file belongs to this mount point and its process is still running."""
     try:
         with file.open() as opened:
-            if opened.read() != str(mount):
+            if not file.name.startswith(_lock_file_prefix(mount)) and opened.read() != str(mount):
                 return False
             fcntl.flock(opened, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -127,89 +258,3 @@ def _is_lock_held_by_mount(file: Path, mount: Path) -> bool:
         return False
     file.unlink(missing_ok=True)  # its process was killed
     return False
-
-
-def _copy_data_file_path(directory: Path, path: str) -> Path:
-    return directory / _DATA_DIRECTORY / path.rpartition("/")[2]
-
-
-class UnsavedCopyStore:
-    def __init__(self, directory: Path, mount: Path, budget: Budget) -> None:
-        self._directory = directory
-        self._mount = str(mount)
-        self._budget = budget
-        self._owner = unsaved_limits.owner_of(self._mount)
-        self._can_retain_more = True
-        self._counted_s = -math.inf
-
-    def can_retain_more(self) -> bool:
-        """Return False if no more files may be acknowledged before they are saved, because the copies that are never
-        deleted have reached a limit."""
-        if self._budget.limits_unsaved_copies and time.monotonic() > self._counted_s + limits.UNSAVED_RECOUNT_S:
-            try:
-                copies = unsaved_limits.list_counted(self._directory)
-            except OSError:
-                return False
-            self._can_retain_more = unsaved_limits.can_retain_more(copies, self._owner, self._budget)
-            self._counted_s = time.monotonic()
-        return self._can_retain_more
-
-    def write_copy(self, path: str, copy: LocalCopy, reason: str, *, is_reported: bool = False) -> Path | None:
-        """Write and log a local copy of a file. Return its directory for ``delete_copy``, or None if there is none.
-
-        ``is_reported``: no ``close`` or ``fsync`` has succeeded for this data, and none will. Only such a copy is
-        omitted or later deleted to stay within the limits.
-        """
-        directory = None
-        try:
-            directory = self._create_directory(copy, is_reported=is_reported)
-            if not self._evict_for(directory):
-                log.error("%s could not be saved: %s. No copy is kept, as it would exceed the limits", path, reason)
-                return None
-            file = _copy_data_file_path(directory, path)
-            file.parent.mkdir(mode=0o700)
-            with open(os.open(file, os.O_CREAT | os.O_WRONLY, 0o600), "wb") as opened:
-                opened.truncate(copy.size)
-                for start, data in copy.extents:
-                    opened.seek(start)
-                    opened.write(data)
-            record = UnsavedFileRecord(path, self._mount, reason, time.time(), copy.missing_bytes, file)
-            about = {name: value for name, value in record._asdict().items() if name != "file"}
-            with open(os.open(directory / "new", os.O_CREAT | os.O_WRONLY, 0o600), "w") as opened_about:
-                json.dump(about, opened_about)
-            (directory / "new").rename(directory / _ABOUT_FILE)
-        except OSError as error:
-            log.error("%s is lost: %s; saving a local copy also failed: %s", path, reason, error)
-            if is_reported:  # a part of any other copy may still be of use
-                self.delete_copy(directory)
-            return None
-        log.error("%s", record.describe())
-        return directory
-
-    def _create_directory(self, copy: LocalCopy, *, is_reported: bool) -> Path:
-        """With limits, the name reserves the copy's space, so that other mounts count it from now on."""
-        suffix = ""
-        if self._budget.limits_unsaved_copies:
-            suffix = unsaved_limits.name_suffix(self._owner, copy.disk_bytes(), is_reported=is_reported)
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        prefix = datetime.now().astimezone().strftime("%Y%m%d-%H%M%S-%f-")
-        return Path(tempfile.mkdtemp(suffix, prefix, self._directory))
-
-    def _evict_for(self, directory: Path) -> bool:
-        """Delete the reported copies that exceed the limits. Return False if the new one was among them."""
-        new = unsaved_limits.parse_name(directory.name)
-        if new is None:
-            return True
-        self._counted_s = -math.inf
-        older = [copy for copy in unsaved_limits.list_counted(self._directory) if copy != new]
-        evicted = unsaved_limits.choose_evictions(older, new, self._budget)
-        for copy in evicted:
-            self.delete_copy(self._directory / copy.name)
-            if copy != new:
-                log.warning("deleted the copy of a rejected write in %s to free space", self._directory / copy.name)
-        return new not in evicted
-
-    def delete_copy(self, directory: Path | None) -> None:
-        """Delete a local copy, for example because its file has since been saved or deleted by a program."""
-        if directory is not None:
-            shutil.rmtree(directory, ignore_errors=True)

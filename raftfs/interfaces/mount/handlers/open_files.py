@@ -25,7 +25,8 @@ from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.budget import Budget
 from raftfs.interfaces.mount.content.file_content import FileContent
 from raftfs.interfaces.mount.content.unlinked_data import SpillSpace
-from raftfs.interfaces.mount.content.unsaved_files import UnsavedCopyStore
+from raftfs.interfaces.mount.content.unsaved_changes import WRITTEN_UNDER_LOCK
+from raftfs.interfaces.mount.content.unsaved_writer import UnsavedCopyStore
 from raftfs.interfaces.mount.content.write_errors import WriteErrorTracker
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.handlers.metadata import MetadataHandlers
@@ -459,9 +460,15 @@ class OpenFiles:
             path = self._tree.path(node) or node.entry.path
             is_reported = not node.is_new  # closing a new file succeeds before it is saved
             fetch_bytes_max = self._budget.buffer_size // 2 if self._budget.limits_unsaved_copies else math.inf
+            is_locked = isinstance(error, LeaseLost) or self._is_written_under_lock(path)
             copy = await content.discard_changes(fetch_bytes_max=fetch_bytes_max)
             if copy is not None and not node.save_errno:  # otherwise ``Writeback`` has written a copy
+                if is_locked:
+                    copy = copy.with_obstacle(WRITTEN_UNDER_LOCK)
                 self._unsaved.write_copy(path, copy, str(error), is_reported=is_reported)
+
+    def _is_written_under_lock(self, path: str) -> bool:
+        return self._locks.lease_for_paths(path) is not None or sqlite_files.owning_database_path(path) != path
 
     async def _try_to_save(self, node: Inode, *, is_final: bool = False) -> None:
         """Save a file without raising, so that one failure does not stop other saves.
@@ -495,10 +502,14 @@ class OpenFiles:
             (content, path) for node, content in self._contents.items()
             if not node.is_new and (path := self._tree.path(node))
         ]  # fmt: skip
-        return [
-            self._unsaved.write_copy(path, await content.to_local_copy(), reason)
-            for content, path in changed if content.is_dirty
-        ]  # fmt: skip
+        copies = []
+        for content, path in changed:
+            if content.is_dirty:
+                copy = await content.to_local_copy()
+                if self._is_written_under_lock(path):
+                    copy = copy.with_obstacle(WRITTEN_UNDER_LOCK)
+                copies.append(self._unsaved.write_copy(path, copy, reason, is_retried=True))
+        return copies
 
     def may_have_old_mapped_pages(self) -> bool:
         """Return True if the kernel may be holding back changes that a program made through a mapping."""
