@@ -45,3 +45,10 @@ def test_bucket_that_cannot_be_looked_up_does_not_count_as_existing(endpoint: En
     with failing_gateway(endpoint, "HEAD /v1/files/missing-bucket") as other, pytest.raises(ClientError) as caught:
         other.get_object(Bucket="missing-bucket", Key="k")
     assert caught.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
+
+
+def test_failure_after_a_write_says_what_was_applied(bucket: str, endpoint: Endpoint) -> None:
+    expected = "InternalError.*The bucket was deleted"
+    with failing_gateway(endpoint, "DELETE /v1/policies/.*") as other, pytest.raises(ClientError, match=expected):
+        other.delete_bucket(Bucket=bucket)
+    assert not endpoint.fs.exists(f"/{bucket}")

@@ -64,3 +64,24 @@ def test_condition_on_the_destination_is_checked_with_the_copy(
 def test_very_long_lock_timeout_gets_the_maximum(drive: DavClient, folder: str) -> None:
     response = drive("LOCK", f"{folder}/a", LOCK.format(scope="exclusive"), Timeout=f"Second-{2**63}")
     assert int(response.xml.findtext(".//{DAV:}timeout", "").removeprefix("Second-")) > 3000
+
+
+@pytest.mark.parametrize("method", ["PUT", "MKCOL"])
+def test_condition_on_another_file_is_checked_with_the_write(
+    cluster: DavCluster, drive: DavClient, folder: str, method: str
+) -> None:
+    fs = cluster.fs
+    guard = f"{folder}/guard"
+
+    def create(path: str) -> bool:
+        seen = fs.stat(guard).revision
+        status = drive(method, path, b"", If=f'<{guard}> (["r{seen}"])').status
+        if status != 412:
+            assert fs.stat(guard, revision=fs.stat(path).revision).revision == seen
+        return status == 201
+
+    fs.write(guard, b"")
+    assert create(f"{folder}/undisturbed")
+    with alternating(lambda: fs.write(guard, b"")):
+        for number in range(30):
+            create(f"{folder}/{number}")

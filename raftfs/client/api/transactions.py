@@ -29,6 +29,7 @@ from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
+from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
@@ -76,6 +77,7 @@ class Transaction:
         # Authors to record instead of the caller, by operation index; the other operations then have none.
         self.authors: dict[int, Author | None] = {} if asked is None else dict(enumerate(asked.authors or ()))
         # For an import by an administrator: the revision to which the store's revision is raised first.
+        self._spares_settings = False
         self.revision_floor: StoreRevision | None = None if asked is None else asked.revision_floor
         # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
@@ -209,6 +211,11 @@ class Transaction:
     def rmdir(self, path: str) -> None:
         """Remove an empty directory."""
         self._add_operation(RemoveOperation, path=path, type="directory")
+
+    def _rmdir_unless_configured(self, path: str, if_match: FileRevision | None) -> None:
+        """Like ``rmdir``, but the commit raises Conflict if that would drop a quota, lifecycle rules or object lock."""
+        self._add_operation(RemoveOperation, path=path, type="directory", if_match=if_match)
+        self._spares_settings = True
 
     def _attribute_to(self, author: Author | TreeAuthor | None) -> int:
         """Record ``author`` for the operations added since the last call, and return the bytes that this adds."""
@@ -370,6 +377,8 @@ class TransactionMixin(ListingMixin):
         )  # fmt: skip
         request = request.model_copy(update={"operations": await self._add_local_modes(asked, timeout)})
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
+        if asked._spares_settings:
+            headers[SPARES_SETTINGS] = "true"
         async with ContentStager(self._transport) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 

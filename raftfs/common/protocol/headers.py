@@ -52,6 +52,9 @@ AUTHOR: Final = "Raftfs-Author"
 STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
 """Declares that the ``revision`` of each slice in a request is a point in time, and not the revision of a file."""
 
+SPARES_SETTINGS: Final = "Raftfs-Spares-Settings"
+"""Rejects a transaction that removes a directory with settings of its own. Not part of the public API."""
+
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers
 CHECKS_ACTIONS: Final = "Raftfs-Checks-Actions"
 """Sent with a request for an S3 secret or for token hashes by clients that know grants with actions."""

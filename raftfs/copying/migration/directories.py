@@ -23,7 +23,6 @@ from raftfs.copying.migration.report import (
 from raftfs.copying.migration.settings import SourceBucket
 from raftfs.copying.portable.versions import DirectoryRecord
 from raftfs.interfaces.s3.protocol.attributes import CONTENT_TYPE_KEY, DEFAULT_CONTENT_TYPE, DIRECTORY_FLAG
-from raftfs.models.transactions import RemoveOperation, TransactionRequest
 
 
 async def plan_directory_key(run: ImportRun, reader: ObjectReader, pair: KeyPair) -> DirectoryRecord | None:
@@ -129,11 +128,10 @@ class DirectoryCleaner:
 
     async def _remove_key(self, directory: _OpenDirectory, name: str) -> bool:
         entry = directory.entry
+        changes = Transaction()
         if directory.is_empty:
-            remove = RemoveOperation(path=entry.path, type="directory", if_match=entry.revision)
-            changes = Transaction(TransactionRequest(operations=[remove]))
+            changes._rmdir_unless_configured(entry.path, entry.revision)
         else:
-            changes = Transaction()
             changes.set_metadata(entry.path, dict.fromkeys(entry.metadata), if_match=entry.revision)
             if entry.public:
                 changes.set_public(entry.path, False)
@@ -142,5 +140,8 @@ class DirectoryCleaner:
             await self._run.target.commit(changes)
         except (errors.DirectoryNotEmpty, errors.PreconditionFailed, errors.NotFound, errors.ObjectLocked) as error:
             self._run.add_difference("key", name, f"it cannot be deleted in raftfs ({error.code})")
+            return False
+        except errors.Conflict as error:
+            self._run.add_difference("key", name, f"it was not deleted, because {error.detail}")
             return False
         return True

@@ -28,7 +28,7 @@ from raftfs.interfaces.webdav.errors import DavError
 from raftfs.interfaces.webdav.locks import DavLockLease
 from raftfs.interfaces.webdav.reading import XML_TYPE
 from raftfs.models import Entry
-from raftfs.models.transactions import TransactionRequest, WriteOperation
+from raftfs.models.transactions import WriteOperation
 
 
 def _retry_on_conflict(
@@ -48,6 +48,14 @@ def _retry_on_conflict(
                 pass
 
     return retrying
+
+
+def _start_transaction(call: DavRequest) -> Transaction:
+    """Return a transaction that fails if another entry has changed since the If header was checked against it."""
+    changes = Transaction()
+    for path, checked in call.other_checked_entries.items():
+        changes.require(path, exists=checked is not None, revision=None if checked is None else checked.revision)
+    return changes
 
 
 async def put(call: DavRequest) -> Response:
@@ -86,18 +94,24 @@ async def _write_file(
     content_type = call.header("Content-Type") or encoding.guess_content_type(call.path)
     retained = {} if seen is None else {name: seen.metadata[name] for name in properties.dead_property_names(seen)}
     if_match = None if seen is None else seen.revision
+    changes = _start_transaction(call)
     try:
-        if data is not None:
+        if data is None:
+            whole = WriteOperation(
+                path=call.path, upload=upload, size=call.body.read_bytes, content_type=content_type, metadata=retained,
+                if_absent=seen is None, if_match=if_match,
+            )  # fmt: skip
+            changes.operations.append(whole)
+        elif changes.conditions:
+            changes.write(
+                call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None, if_match=if_match
+            )
+        else:  # a plain write is faster
             written = await call.store.write(
                 call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None,
                 if_match=if_match, lease=claim,
             )  # fmt: skip
             return written.revision
-        whole = WriteOperation(
-            path=call.path, upload=upload, size=call.body.read_bytes, content_type=content_type, metadata=retained,
-            if_absent=seen is None, if_match=if_match,
-        )  # fmt: skip
-        changes = Transaction(TransactionRequest(operations=[whole]))
         return (await call.store.commit(changes, lease=claim)).results[-1].revision
     except (NotFound, NotADirectory):
         raise _missing_parent_error(call.path) from None
@@ -128,12 +142,19 @@ def _missing_parent_error(path: str) -> DavError:
 async def handle_mkcol(call: DavRequest) -> Response:
     if await call.body.try_buffer_whole_body() != b"":
         raise DavError(415, "MKCOL with a request body is not supported")
+    return await _make_directory(call)
+
+
+@_retry_on_conflict
+async def _make_directory(call: DavRequest) -> Response:
     entry, locks = await call.fetch_entry_and_locks()
     if entry is not None:
         raise DavError(405, f"{call.path} already exists")
     await call.check_preconditions(entry, locks)
+    changes = _start_transaction(call)
+    changes.mkdir(call.path)
     try:
-        await call.store.mkdir(call.path, lease=locks.authorize_write(call.path, name=True))
+        await call.store.commit(changes, lease=locks.authorize_write(call.path, name=True))
     except (NotFound, NotADirectory):
         raise _missing_parent_error(call.path) from None
     except AlreadyExists as error:
@@ -152,7 +173,12 @@ async def delete(call: DavRequest) -> Response:
     await call.check_preconditions(entry, locks)
     claim = locks.authorize_write(call.path, name=True, below=True)
     seen = entry.revision if call.has_version_precondition else None
-    await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
+    changes = _start_transaction(call)
+    if changes.conditions:
+        changes.remove(call.path, recursive=entry.type == "directory", if_match=seen)
+        await call.store.commit(changes, lease=claim)
+    else:
+        await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
     await call.locker.try_release(locks.locks_at_or_below(call.path))
     return Response(status=204)
 
@@ -174,9 +200,7 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
     claim = locks.authorize_write(target, name=existing is None, below=True)
     if moves:
         claim = locks.authorize_write(call.path, name=True, below=True) or claim
-    changes = Transaction()
-    for path, checked in call.other_checked_entries.items():  # usually the destination, which must not change meanwhile
-        changes.require(path, exists=checked is not None, revision=None if checked is None else checked.revision)
+    changes = _start_transaction(call)
     if existing is not None and (is_shallow or existing.type != source.type):
         changes.remove(target, recursive=True)
     if is_shallow:
@@ -185,6 +209,7 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
         changes.mkdir(target)
         metadata = source.metadata
         if existing is not None and existing.type == "directory" and buckets.is_bucket_path(target):
+            changes.require(target, revision=existing.revision)
             metadata = buckets.without_reserved_keys(metadata) | buckets.reserved_part(existing.metadata)
         changes.set_metadata(target, metadata)
     else:
@@ -217,8 +242,10 @@ async def handle_proppatch(call: DavRequest) -> Response:
     if not failed:
         changed = {change.name: change.value for change in updates}
         seen = entry.revision if call.has_version_precondition else None
+        changes = _start_transaction(call)
         try:
-            await call.store.set_metadata(call.path, changed, if_match=seen, lease=claim)
+            changes.set_metadata(call.path, changed, if_match=seen)
+            await call.store.commit(changes, lease=claim)
         except (InvalidRequest, TooLarge):  # too much metadata for one file
             failed = {change.name: 507 for change in updates if change.value is not None}
     names = dict.fromkeys(change.name for change in updates)

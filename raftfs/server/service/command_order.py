@@ -76,7 +76,7 @@ def _paths_with_settings(operation: c.Command) -> Iterable[str]:
             return (operation.path,)
         case c.SetQuota() | c.SetHistoryPolicy() | c.ImportHistoryPolicy():
             return (operation.path,)
-        case c.ConfigureBucket() | c.ConfigureObjectLock():
+        case c.ConfigureBucket() | c.ConfigureObjectLock() | c.SetLifecycle() | c.ImportLifecycle():
             return (operation.path,)
         case c.ImportQuota():
             return (operation.quota.path,)

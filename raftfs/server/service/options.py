@@ -44,3 +44,4 @@ class WriteOptions(Struct, frozen=True):
     timeout_s: float | None = None
     ack: Ack = "quorum"
     may_confuse_revisions: bool = False
+    spares_settings: bool = False  # see ``headers.SPARES_SETTINGS``

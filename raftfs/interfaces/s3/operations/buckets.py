@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Any, Final, Unpack
 
 from raftfs import errors, limits
@@ -22,7 +22,7 @@ from raftfs.interfaces.s3.operations.listing import decode_token, encode_continu
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
 from raftfs.interfaces.s3.protocol import lock_headers
-from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_implemented_error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import is_bucket_name
 from raftfs.interfaces.s3.protocol.xml import time_from_ms
 from raftfs.models import Entry, Grant
@@ -109,7 +109,8 @@ async def create_bucket(call: S3Call) -> Response:
         settings["ownership"] = ownership
     wants_lock = lock_headers.wants_bucket_lock(call.request)
     # First, or a failure in between would leave a bucket with the public access of an earlier one of this name.
-    if not await call.store.exists(call.bucket_path):
+    is_new = not await call.store.exists(call.bucket_path)
+    if is_new:
         await policies.remove_public_access(call)
     try:
         await _create_directory(call, settings, wants_lock=wants_lock)
@@ -126,7 +127,8 @@ async def create_bucket(call: S3Call) -> Response:
         if call.settings.region != "us-east-1" or differs:
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     if call.request.header("x-amz-acl") == PUBLIC_READ:
-        await public_access.make_bucket_public(call)
+        with already_applied("The bucket was created") if is_new else nullcontext():
+            await public_access.make_bucket_public(call)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
@@ -176,7 +178,8 @@ async def delete_bucket(call: S3Call) -> Response:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    await policies.remove_public_access(call)
+    with already_applied("The bucket was deleted"):
+        await policies.remove_public_access(call)
     return Response(status=204)
 
 

@@ -6,23 +6,26 @@ The source is read only to compute a checksum that it does not have.
 from __future__ import annotations
 
 import hashlib
-from contextlib import aclosing
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+from functools import partial
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
 from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.checksums import without_checksums
+from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Response
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Pruned, RaftfsError
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors, xml_response
-from raftfs.interfaces.s3.conditions import evaluate_read_conditions, write_condition
+from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
 from raftfs.interfaces.s3.operations import legacy, public_access, writing
 from raftfs.interfaces.s3.operations.object_versions import locate_current_version
 from raftfs.interfaces.s3.operations.objects import stat_object
 from raftfs.interfaces.s3.protocol import attributes, checksums
 from raftfs.interfaces.s3.protocol.attributes import Checksums
-from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, to_s3_error
 from raftfs.interfaces.s3.protocol.request import S3Request, decode_text
 from raftfs.interfaces.s3.protocol.xml import Value, time_from_ms
 from raftfs.models import Entry, Version
@@ -30,6 +33,11 @@ from raftfs.models.transactions import ComposeOperation, FilePart
 
 _MODIFYING_HEADERS: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x-amz-checksum-algorithm")
 """Headers that, like the directives, make a copy differ from its source."""
+_ATTEMPTS_MAX: Final = 10
+
+
+class _SourceChanged(Exception):
+    """An object was changed while it was being copied onto itself. Nothing was written."""
 
 
 class CopySourceObject:
@@ -78,6 +86,13 @@ class CopySourceObject:
             raise await call.not_found_error(bucket=self.bucket)
         return found
 
+    def is_replaced_by(self, call: S3Call, entry: Entry) -> bool:
+        """Return True if the request copies the current version, ``entry``, onto itself. A version that is named by its
+        own ID is restored instead, whatever is current."""
+        is_same_key = self.path == call.path and self.key.endswith("/") == call.is_directory_key
+        is_current = not isinstance(entry, Version) or entry.until is None
+        return is_same_key and is_current and self.version in (None, NULL_ID)
+
     def byte_range_reference(self, found: LocatedEntry, start: int = 0, stop: int | None = None) -> FilePart:
         """Return a reference to bytes [start, stop) of the version ``found``. ``stop`` defaults to the end."""
         entry, at = found
@@ -99,7 +114,15 @@ def _is_plus_a_space(request: S3Request) -> bool:
 
 async def copy_object(call: S3Call) -> Response:
     """Copy an object. Copying an object onto itself also creates a new version. Locks are not copied."""
-    source, lock = CopySourceObject(call), call.requested_lock
+    source = CopySourceObject(call)
+    for _ in range(_ATTEMPTS_MAX):
+        with suppress(_SourceChanged):
+            return await _copy_once(call, source)
+    raise S3Error("SlowDown", "The object kept changing while it was being copied onto itself. Try again.")
+
+
+async def _copy_once(call: S3Call, source: CopySourceObject) -> Response:
+    lock = call.requested_lock
     found = await source.locate(call)
     entry = found.entry
     condition = await write_condition(call)
@@ -122,27 +145,39 @@ async def copy_object(call: S3Call) -> Response:
                 sums = await download_and_checksum(call, source.byte_range_reference(found), algorithm)
             metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
     needs_share = await public_access.prepare_acl_before_write(call)
+    source_headers = await source.version_header(call, entry)
+    write: Callable[[WriteCondition], Awaitable[writing.NewVersion]]
+    is_in_place = source.is_replaced_by(call, entry) and not condition.if_absent
     if call.is_directory_key:
         if entry.size:
             raise writing.directory_with_content_error(call)
-        written = await writing.create_directory_key(
-            call, content_type or attributes.DEFAULT_CONTENT_TYPE, metadata, condition
-        )
+        write = partial(writing.create_directory_key, call, content_type or attributes.DEFAULT_CONTENT_TYPE, metadata)
     else:
         operation = ComposeOperation(
             path=call.path, parts=[source.byte_range_reference(found)] if entry.size else [], content_type=content_type,
             metadata=metadata, parents=True, object_lock=lock,
         )  # fmt: skip
-        written = await writing.compose(call, operation, condition)
+        write = partial(writing.compose_once if is_in_place else writing.compose, call, operation)
+    if is_in_place:  # the old data must not replace a newer write
+        if condition.if_match not in (None, entry.revision):
+            raise _SourceChanged
+        condition = WriteCondition(if_match=entry.revision)
+    try:
+        written = await write(condition)
+    except S3Error as error:
+        if is_in_place and error.code in ("PreconditionFailed", "NoSuchVersion"):
+            raise _SourceChanged from None
+        raise
+    with already_applied("The object was copied"):
         if needs_share:
             await legacy.share_version(call, written.revision)
-    created = await _stat_copy(call.for_lookups(), written.revision)
+        created = await _stat_copy(call.for_lookups(), written.revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
     headers = await call.headers_after_write(written.revision, written.version_id, entry.size, metadata)
-    headers |= await source.version_header(call, entry)
+    headers |= source_headers
     return xml_response("CopyObjectResult", content, headers=headers)
 
 

@@ -13,7 +13,7 @@ from raftfs.client.api import legacy
 from raftfs.common import paths
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.operations import public_access
-from raftfs.interfaces.s3.protocol.errors import S3Error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
 from raftfs.models import ShareEntry
 from raftfs.models.buckets import Bucket
 
@@ -60,7 +60,7 @@ async def end(call: S3Call, shares: list[ShareEntry]) -> None:
     """Revoke the bucket's ACL. Raise S3Error if the share of the root remains, which other buckets depend on."""
     for share in shares:
         if share.path != paths.ROOT:
-            with suppress(errors.NotFound):
+            with already_applied("The policy was changed"), suppress(errors.NotFound):
                 await call.store.shares.delete(share.name)
     if await select_effective(call, [share for share in shares if share.path == paths.ROOT]):
         raise S3Error(

@@ -26,7 +26,7 @@ from raftfs.interfaces.s3.operations.object_versions import (
     stat_version,
 )
 from raftfs.interfaces.s3.operations.version_deletion import delete_directory_key, purge_versions
-from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, to_s3_error
 from raftfs.interfaces.s3.protocol.xml import Value
 from raftfs.models.transactions import RemoveOperation, WriteOperation
 
@@ -178,7 +178,8 @@ async def _marker_id(call: S3Call, stored_id: str | None, revision: int) -> str 
     """Return the ID of the delete marker that a removal has left, if any. Before data format 6, none is stored."""
     if stored_id:
         return stored_id
-    return (await call.bucket_settings_for(call.bucket_path)).versioning.marker_id("", revision) or None
+    with already_applied("The object was deleted"):
+        return (await call.bucket_settings_for(call.bucket_path)).versioning.marker_id("", revision) or None
 
 
 @asynccontextmanager

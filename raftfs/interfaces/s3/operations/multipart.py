@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import time
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -38,7 +38,7 @@ from raftfs.interfaces.s3.operations.listing import KeyEncoder
 from raftfs.interfaces.s3.operations.writing import compose, directory_with_content_error
 from raftfs.interfaces.s3.protocol import attributes, checksums
 from raftfs.interfaces.s3.protocol.attributes import Checksums
-from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, to_s3_error
 from raftfs.interfaces.s3.protocol.xml import Element, Value, time_from_ms
 from raftfs.models import ObjectLockRequest, UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
@@ -251,6 +251,7 @@ async def upload_part_copy(call: S3Call) -> Response:
     number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
     found = await source.locate(call)
     entry = found.entry
+    headers = await source.version_header(call, entry)
     part = source.byte_range_reference(found, *_parse_copied_range(call, entry.size))
     async with _new_part(call, upload.id, number) as names:
         with translate_write_errors(call.key):
@@ -262,7 +263,7 @@ async def upload_part_copy(call: S3Call) -> Response:
     await _record_part(call, names, part.length or 0, sums)
     modified = time_from_ms(entry.modified_ms)
     content: Value = {"LastModified": modified, "ETag": f'"{sums.etag}"', **sums.part_xml_elements}
-    return xml_response("CopyPartResult", content, headers=await source.version_header(call, entry))
+    return xml_response("CopyPartResult", content, headers=headers)
 
 
 def _parse_copied_range(call: S3Call, size: int) -> tuple[int, int]:
@@ -363,7 +364,8 @@ async def abort_upload(call: S3Call) -> Response:
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
     await call.store.delete_upload(multipart_name(upload.id))  # unless this succeeds, the upload can still be completed
-    await _discard_upload_parts(call, upload.id)
+    with suppress(S3Error):  # the upload has ended
+        await _discard_upload_parts(call, upload.id)
     return Response(status=204)
 
 
@@ -410,7 +412,8 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
     )  # fmt: skip
     written = await compose(call, operation, condition)
     if needs_share:
-        await legacy.share_version(call, written.revision)
+        with already_applied("The object was written"):
+            await legacy.share_version(call, written.revision)
     await _end_completed_upload(call, upload.id)
     headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
     return _completion_response(call, sums, headers)
@@ -438,7 +441,9 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
     """Respond to a retried CompleteMultipartUpload. Raise ``error`` if this upload did not create the object."""
     try:
         entry = await call.for_lookups().stat()
-    except S3Error:
+    except S3Error as failure:
+        if failure.status >= 500:  # an earlier request may have created the object
+            raise
         raise error from None
     upload = call.request.query.get_text("uploadId")
     if attributes.multipart_upload_id_of(entry) != upload:

@@ -23,7 +23,13 @@ from raftfs.interfaces.s3.operations import legacy, public_access, writing
 from raftfs.interfaces.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.interfaces.s3.protocol import attributes, checksums, lock_headers, minio_metadata
 from raftfs.interfaces.s3.protocol.attributes import Checksums, StoredObject
-from raftfs.interfaces.s3.protocol.errors import S3Error, invalid_range_error, not_implemented_error, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import (
+    S3Error,
+    already_applied,
+    invalid_range_error,
+    not_implemented_error,
+    to_s3_error,
+)
 from raftfs.interfaces.s3.protocol.request import S3Request
 from raftfs.interfaces.s3.protocol.xml import Element, Value
 from raftfs.models import Entry, Version
@@ -54,7 +60,8 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
     if not call.is_directory_key:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if needs_share:
-            await legacy.share_version(call, written.revision)
+            with already_applied("The object was written"):
+                await legacy.share_version(call, written.revision)
         return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)
@@ -397,6 +404,7 @@ async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int)
     changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
         entry = await stat_object(call.for_lookups())
+        headers = await call.version_header(entry)
         try:
             if isinstance(entry, Version) and entry.until is not None:
                 await _tag_noncurrent_version(call, tags)
@@ -411,4 +419,4 @@ async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int)
             ) from None
         except RaftfsError as error:
             raise to_s3_error(error) from None
-        return Response(status=status, headers=await call.version_header(entry))
+        return Response(status=status, headers=headers)

@@ -9,7 +9,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.operations import covering_shares, legacy, public_access
-from raftfs.interfaces.s3.protocol.errors import S3Error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
 from raftfs.models import ShareEntry
 from raftfs.models.bucket_policy import (
     COVERING_SHARE_SID,
@@ -135,7 +135,9 @@ async def delete_policy(call: S3Call) -> Response:
     ends_all = call.request.is_from_minio_client or await call.gateway_store.buckets.show_policy(call.bucket) is None
     await call.store.buckets.set_policy(call.bucket, None)
     if ends_all:
-        await covering_shares.end(call, await covering_shares.find_all(call))
+        with already_applied("The policy was deleted"):
+            covering = await covering_shares.find_all(call)
+        await covering_shares.end(call, covering)
     return Response(status=204)
 
 

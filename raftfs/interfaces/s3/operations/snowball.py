@@ -24,7 +24,7 @@ from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.call import S3Call, object_path
 from raftfs.interfaces.s3.operations import objects
 from raftfs.interfaces.s3.protocol import attributes, lock_headers
-from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_implemented_error
 from raftfs.interfaces.s3.protocol.request import SNOWBALL_EXTRACT, S3Request
 from raftfs.interfaces.s3.protocol.tar_archives import ArchiveMember, iter_members, receive_archive
 
@@ -60,7 +60,10 @@ async def put_object_or_archive(call: S3Call) -> Response:
         members = await _members_by_key(call, spool)
         remaining = iter(members.items())
         failures = list[BaseException]()
-        await asyncio.gather(*(_store_members(call, spool, remaining, failures) for _ in range(_CONCURRENCY)))
+        counts = await asyncio.gather(*(_store_members(call, spool, remaining, failures) for _ in range(_CONCURRENCY)))
+    if failures and any(counts):
+        with already_applied(f"{sum(counts)} of the archive's {len(members)} members were stored"):
+            raise failures[0]
     if failures:
         raise failures[0]
     return Response(headers=objects.checksum_headers(attributes.build_checksums(content.md5, content.checksum)))
@@ -123,11 +126,12 @@ def _member_request(call: S3Call, key: str, member: ArchiveMember) -> S3Request:
 
 async def _store_members(
     call: S3Call, spool: Spool, remaining: Iterator[tuple[str, ArchiveMember]], failures: list[BaseException]
-) -> None:
-    """Store members until none remains, or until this or another task has failed."""
+) -> int:
+    """Store members until none remains, or until this or another task has failed. Return their number."""
+    stored = 0
     for key, member in remaining:
         if failures:
-            return
+            break
         request = _member_request(call, key, member)
         content = VerifiedBody(request, ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, source=_read_member(spool, member))
         content.size = member.size
@@ -135,6 +139,9 @@ async def _store_members(
             await objects.put_object_from_body(call.for_request(request), content)
         except Exception as error:
             failures.append(error)
+        else:
+            stored += 1
+    return stored
 
 
 async def _read_member(spool: Spool, member: ArchiveMember) -> AsyncIterator[bytes]:

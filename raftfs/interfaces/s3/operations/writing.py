@@ -34,7 +34,6 @@ from raftfs.models.transactions import (
     OperationResult,
     Precondition,
     PublicOperation,
-    RemoveOperation,
     TransactionRequest,
     TransactionResult,
     WriteOperation,
@@ -179,12 +178,12 @@ async def write_object_from_stream(
 
 async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
     """Create an object from parts of other files and uploads."""
+    return await write_conditionally(condition, lambda: write_condition(call), partial(compose_once, call, operation))
 
-    async def write(condition: WriteCondition) -> NewVersion:
-        guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
-        return (await commit_operations(call, [guarded])).results[-1]
 
-    return await write_conditionally(condition, lambda: write_condition(call), write)
+async def compose_once(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
+    guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
+    return (await commit_operations(call, [guarded])).results[-1]
 
 
 def directory_with_content_error(call: S3Call) -> S3Error:
@@ -199,18 +198,26 @@ async def create_directory_key(
     """Create the directory for a key that ends with a slash. The directory gets metadata so
     that ``remove_empty_directories`` leaves it alone."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}
-    try:
-        present = await call.for_lookups().store.stat(call.path)
-    except (errors.NotFound, errors.NotADirectory):
-        present = None
-    old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
-    operations: list[Operation] = [
-        MkdirOperation(path=call.path, parents=True, exist_ok=not condition.if_absent),
-        MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match),
-    ]
-    if call.writes_public or (present is not None and present.public):
-        operations.append(PublicOperation(path=call.path, public=call.writes_public))
-    return (await commit_operations(call, operations)).results[-1]
+    while True:
+        try:
+            present = await call.for_lookups().store.stat(call.path)
+        except (errors.NotFound, errors.NotADirectory):
+            present = None
+        old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
+        seen = None if present is None else present.revision
+        # Conditional on the lookup, or the metadata and the ACL of a concurrent put would remain.
+        operations: list[Operation] = [
+            MkdirOperation(path=call.path, parents=True, exist_ok=present is not None and not condition.if_absent),
+            MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match or seen),
+        ]
+        if call.writes_public or (present is not None and present.public):
+            operations.append(PublicOperation(path=call.path, public=call.writes_public))
+        try:
+            return (await commit_operations(call, operations)).results[-1]
+        except S3Error as error:
+            is_file = present is not None and present.type == "file"
+            if error.code != "PreconditionFailed" or condition != WriteCondition() or is_file:
+                raise
 
 
 async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
@@ -236,8 +243,8 @@ async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> Transa
 
 
 async def remove_empty_directories(call: S3Call, directories: Iterable[str]) -> None:
-    """Remove these directories and their ancestors if they are empty and have no metadata, because S3 clients would see
-    each as a key. Directories that cannot be removed now are skipped."""
+    """Remove these directories and their ancestors if they are empty and have no metadata or settings, because S3
+    clients would see each as a key. Directories that cannot be removed now are skipped."""
     pending = sorted(set(directories), key=len, reverse=True)
     while pending:
         path = pending.pop(0)
@@ -247,8 +254,9 @@ async def remove_empty_directories(call: S3Call, directories: Iterable[str]) -> 
             found = (await _list_first_key(call, path)).entries
             if len(found) != 1 or found[0].path != path or found[0].metadata:
                 continue
-            remove = RemoveOperation(path=path, type="directory", if_match=found[0].revision)
-            await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
+            changes = Transaction()
+            changes._rmdir_unless_configured(path, found[0].revision)
+            await call.store.commit(changes)
         except RaftfsError:
             continue
         parent = paths.split(path)[0]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final
 
 from raftfs import errors
@@ -118,7 +119,7 @@ _STORE_ERROR_CODES: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
     (errors.UpgradeUnfinished, "NotImplemented"),
     (errors.NoSuchRoute, "NotImplemented"),  # from a node that has not been upgraded yet
 )
-"""Store error → S3 error code; the first matching class wins. Any other error, and any error with an unknown outcome,
+"""Store error → S3 error code; the first matching class wins. Any other error, and that of a write that may be applied,
 becomes InternalError, which clients retry."""
 
 
@@ -135,10 +136,19 @@ class S3Error(Exception):
 
 
 def to_s3_error(error: RaftfsError) -> S3Error:
-    if error.outcome == "unknown":
+    if error.outcome in ("unknown", "applied"):
         return S3Error("InternalError", error.detail)
     code = next((code for kind, code in _STORE_ERROR_CODES if isinstance(error, kind)), "InternalError")
     return node_error(code, error.detail)
+
+
+@contextmanager
+def already_applied(change: str) -> Iterator[None]:
+    """Wrap the steps that follow a write, so that their failure does not look like a rejection of that write."""
+    try:
+        yield
+    except (S3Error, RaftfsError) as error:
+        raise S3Error("InternalError", f"{change}, but the request then failed: {error}") from None
 
 
 def node_error(code: str, message: str = "") -> S3Error:

@@ -9,7 +9,7 @@ import msgspec
 from raftfs import errors
 from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.paths import normalize
-from raftfs.common.protocol.headers import STORE_REVISIONS
+from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
 from raftfs.models import CopyRequest, MoveRequest, PublicRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
@@ -117,6 +117,8 @@ class TransactionRoutes(RouteGroup):
         command, uploads, composed = _parse_transaction(body)
         if body.marker is None:  # the replicators of all releases send revisions of the store
             write = _with_revision_check(request, write)
+        if SPARES_SETTINGS in request.headers:
+            write = msgspec.structs.replace(write, spares_settings=True)
         result = await self.service.transactions.run(command, uploads, write, composed)
         headers = revision_headers(result)
         if command.operations and (path := getattr(command.operations[-1], "path", None)):

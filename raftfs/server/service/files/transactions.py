@@ -7,11 +7,13 @@ cannot reference an arbitrary part of a chunk.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.directory_settings import require_no_settings_removed
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.bucket_compatibility import transaction_for_active_format
 from raftfs.server.service.files.compose import CompleteCommand, ComposePart, FileComposer
@@ -61,8 +63,11 @@ class TransactionRunner:
         if composed:
             result = await self._compose_and_propose(command, composed, request_hash, write)
         else:
+            check = None
+            if write.spares_settings:
+                check = partial(self._reader.run_query, require_no_settings_removed, command)
             result = await self._proposer.propose(
-                command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+                command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash, check=check
             )
         if not result.replayed:
             self._notify_compactor_of_appends(command, result)

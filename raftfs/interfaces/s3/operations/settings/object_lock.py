@@ -83,6 +83,7 @@ async def put_retention(call: S3Call) -> Response:
         mode = _parse_mode(document)
         until_ms = lock_headers.parse_retain_until(document.required_text("RetainUntilDate").strip())
     entry = await stat_object(call.for_lookups())
+    headers = await call.version_header(entry)
     if not call.is_directory_key:
         bypass = lock_headers.wants_bypass(call.request)
         await call.store.admin.retention.set(
@@ -90,7 +91,7 @@ async def put_retention(call: S3Call) -> Response:
         )
     elif mode is not None:
         raise directory_lock_error()
-    return Response(headers=await call.version_header(entry))
+    return Response(headers=headers)
 
 
 async def get_legal_hold(call: S3Call) -> Response:
@@ -104,11 +105,12 @@ async def put_legal_hold(call: S3Call) -> Response:
     if status not in ("ON", "OFF"):
         raise S3Error("MalformedXML", "Status must be ON or OFF")
     entry = await stat_object(call.for_lookups())
+    headers = await call.version_header(entry)
     if not call.is_directory_key:
         await call.store.admin.retention.hold(call.path, status == "ON", revision=entry.revision)
     elif status == "ON":
         raise directory_lock_error()
-    return Response(headers=await call.version_header(entry))
+    return Response(headers=headers)
 
 
 async def _read_lock(call: S3Call) -> tuple[Entry, ObjectLock]:

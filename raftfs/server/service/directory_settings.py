@@ -1,0 +1,29 @@
+"""The settings that end with their directory, and which therefore keep an empty one from being cleaned up."""
+
+from __future__ import annotations
+
+import sqlite3
+
+from raftfs.errors import Conflict
+from raftfs.server.state.commands import Remove, Transaction
+from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.lifecycle.table import lifecycle_version
+from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
+
+
+def require_no_settings_removed(db: sqlite3.Connection, command: Transaction) -> None:
+    """Raise Conflict if the command removes a directory that has settings of its own."""
+    for operation in command.operations:
+        if isinstance(operation, Remove) and _has_own_settings(db, operation.path):
+            raise Conflict(f"{operation.path} has a quota, lifecycle rules or object lock", outcome="not_applied")
+
+
+def _has_own_settings(db: sqlite3.Connection, path: str) -> bool:
+    """History policies and shares do not count: they belong to the path, and outlast its directory."""
+    quota = load_quota(db, path)
+    if quota is None:
+        return False
+    if (quota.files_max, quota.bytes_max) != (None, None) or lifecycle_version(db, path):
+        return True
+    lock = find_object_lock_configuration(db, path)
+    return lock is not None and lock.path == path
