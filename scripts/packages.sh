@@ -20,6 +20,7 @@ need fscrypt fscrypt
 need fusermount3 fuse3
 need gcc gcc
 need git git
+need haproxy haproxy
 need ip iproute2
 need jar default-jdk-headless
 need litmus litmus

@@ -52,7 +52,7 @@ def test_stored_tasks_and_timers_have_their_own_context() -> None:
     for package in PACKAGES:
         for file in (ROOT / "raftfs" / package).rglob("*.py"):
             source = file.read_text()
-            if "admission" not in file.parts and any(name in source for name in SCHEDULERS):
+            if any(name in source for name in SCHEDULERS):
                 found.update(f"{file.name}: {attribute}" for attribute in inheriting_attributes(source))
     assert not found - STARTED_WITH_THE_SERVER - END_WITH_THEIR_REQUEST, "pass context=fresh_context()"
 

@@ -98,7 +98,7 @@ class AdmissionController:
         assert isinstance(ticket.issuer, ClassQueue)
         ticket.issuer.enqueue(ticket)
         if not self._is_evicting:  # a rejected connection may queue its next request at once
-            self._evict_excess(ticket.issuer, ticket)
+            self._evict_excess()
 
     async def wait(self, ticket: Ticket, held_bytes: int) -> bool:
         """Like ``enqueue``, but return whether the request is admitted. The caller must still release the ticket."""
@@ -111,16 +111,12 @@ class AdmissionController:
         self.enqueue(ticket, held_bytes, decide)
         return await decision
 
-    def _evict_excess(self, queue: ClassQueue, newest: Ticket) -> None:
+    def _evict_excess(self) -> None:
         """Enforce the bounds at the expense of the owner who takes the most, beginning with its oldest request."""
         self._is_evicting = True
         try:
-            if queue.is_hopeless(newest):
-                queue.decide(newest, admit=False)
             while self._is_over_bounds():
-                queue = max(self._queues.values(), key=self._share_of_bounds)
-                longest = max(queue.owners.values(), key=len)
-                queue.decide(next(iter(longest)), admit=False)
+                max(self._queues.values(), key=self._share_of_bounds).evict()
         finally:
             self._is_evicting = False
 

@@ -28,7 +28,7 @@ class Window:
 
     A request gives up its place while it waits for its client, and for good if it runs long, unless its class
     ``keeps_place``. Slow clients, huge transfers and stuck requests therefore cannot block a class. ``is_strained``:
-    see ``OverloadDetector``.
+    requests arrive faster than they complete.
     """
 
     def __init__(self, traits: ClassTraits) -> None:
