@@ -78,7 +78,7 @@ class CallerAuthenticator:
         """Return the reason why the cluster is not responding, or None if it responds."""
         _caller_token.set(None)
         try:
-            await (self.own_client or self.store).stat("/", timeout=_READY_TIMEOUT_S)
+            await (self.own_client or self.store).probe_readiness(_READY_TIMEOUT_S)
         except (Unauthorized, Forbidden):
             return None  # a rejection is a response, so the cluster is up
         except RaftfsError as error:

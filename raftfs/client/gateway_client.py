@@ -18,7 +18,7 @@ from raftfs.client.api import legacy
 from raftfs.client.api.staging import copy_to_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
-from raftfs.client.http.download import Download, open_download_with_entry
+from raftfs.client.http.download import Download, enforce_call_timeout, open_download_with_entry
 from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
@@ -224,6 +224,12 @@ class GatewayClient(AsyncClient):
         if not self.has_seen_public_versions:  # the format never decreases
             self.has_seen_public_versions = (await self.cluster_settings()).ignore_public_acls is not None
         return self.has_seen_public_versions
+
+    async def probe_readiness(self, timeout_s: float) -> None:
+        """Make a linearizable read that waits in no queue, here or on a server. Raises RaftfsError without a quorum."""
+        request = Request("HEAD", encoding.directory_url_path("/"), timeout_s=timeout_s, is_probe=True)
+        async with enforce_call_timeout(timeout_s):
+            await self._transport.send(request, read_response)
 
     async def stat_directory(self, path: str) -> DirectoryState:
         """Raises NotFound, NotADirectory."""

@@ -140,7 +140,8 @@ class MultiplexedTransport(Transport):
                 raise
             self._start_multiplexing(endpoint)
             return result
-        limiter, response = self._limiters[False], None
+        limiter = self._limiter_for(request, long_body=False)
+        response = None
         if pending is None:  # a request that was already sent must not fail as if it had not been
             await limiter.acquire(deadline)
             if connection is not None and connection.connection.closed:  # it was lost during the wait

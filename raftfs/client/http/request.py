@@ -32,6 +32,7 @@ class Request:
     - ``ok_statuses``: the expected statuses; empty means the defaults for the method.
     - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
     - ``is_held``: the server delays its response, so the caller has one of ``Transport.held_request_permits``.
+    - ``is_probe``: a readiness probe, which must not wait for the connections of other requests.
     - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
     - ``pending``: the first attempt, if it has already been sent.
     - ``on_retry``: called with the reason before each retry.
@@ -54,6 +55,7 @@ class Request:
     payload: BaseModel | None = field(default=None, repr=False)  # it may contain a secret
     is_held: bool = False
     write: FramedWrite | None = None
+    is_probe: bool = False
 
     @property
     def filenames(self) -> tuple[str | None, str | None]:

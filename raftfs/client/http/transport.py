@@ -319,7 +319,7 @@ class Transport:
             data, body = body.data, None
         long_body = body is not None
         self.get_session(long_body=long_body)
-        limiter = self._held_limiter if request.is_held else self._limiters[long_body]
+        limiter = self._limiter_for(request, long_body=long_body)
         idle_s = self._idle_timeout_s(request, direct=direct)
         watchdog = IdleWatchdog(idle_s, deadline, limiter)
         if body is not None:
@@ -361,6 +361,11 @@ class Transport:
         if isinstance(data, bytes) and request.body is not None:
             request.body.on_progress(len(data))
         return result
+
+    def _limiter_for(self, request: Request, *, long_body: bool) -> ConnectionLimiter:
+        if request.is_probe:
+            return self._probe_limiter
+        return self._held_limiter if request.is_held else self._limiters[long_body]
 
     def _has_long_body(self, response: NodeResponse) -> bool:
         """Return True if the body may take long to read, as for a watch or a large file."""
@@ -510,6 +515,7 @@ class Transport:
         }
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._held_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self._probe_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self.held_request_permits = asyncio.Semaphore(limits.CLIENT_CONNECTIONS_MAX)
         self.write_buffers = WriteBufferPool()
         self._liveness = LivenessProber(self._probe_liveness)

@@ -16,7 +16,6 @@ from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.request import new_request_id
 from raftfs.limits import PLAIN_BODY_BYTES_MAX
 
-_UNQUEUED_TARGETS: Final = frozenset({*HEALTH_PATHS, *METRICS_TARGETS})
 _KEY_IN_HEADER: Final = re.compile(r"(?:Credential=|^AWS )([^/:]+)")
 _KEY_IN_QUERY: Final = re.compile(r"[?&](?:X-Amz-Credential|AWSAccessKeyId)=(.+?)(?:%2F|[/&]|$)", re.IGNORECASE)
 
@@ -29,7 +28,7 @@ class S3AdmissionPolicy:
 
     def classify(self, method: str, target: str, size: int | None) -> RequestClass | None:
         if method in ("GET", "HEAD"):
-            if target in _UNQUEUED_TARGETS:
+            if target in METRICS_TARGETS or target.partition("?")[0] in HEALTH_PATHS:
                 return None
             return RequestClass.LISTING if method == "GET" and self._names_no_object(target) else RequestClass.READ
         if method in ("PUT", "DELETE") or size is None or size > PLAIN_BODY_BYTES_MAX:

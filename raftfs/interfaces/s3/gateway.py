@@ -217,7 +217,7 @@ class S3Gateway:
         """Report liveness or readiness. Readiness requires a linearizable read, and therefore a quorum."""
         if path not in _LIVENESS_PATHS:
             try:
-                await self._keys.gateway_store.stat("/", timeout=_READINESS_TIMEOUT_S)
+                await self._keys.gateway_store.probe_readiness(_READINESS_TIMEOUT_S)
             except RaftfsError as error:
                 return Response(f"{error.detail}\n".encode(), status=503, content_type="text/plain; charset=utf-8")
         return Response(b"ok\n", content_type="text/plain; charset=utf-8")

@@ -65,6 +65,7 @@ def class_of_upload(size: int | None) -> RequestClass:
 
 
 _FILES_PREFIX: Final = "/v1/files/"
+_READINESS_TARGET: Final = "/v1/dirs/"  # gateways of every release check their readiness with a HEAD of the root
 _UNQUEUED_ROUTES: Final = frozenset(
     {
         *("livez", "readyz", "metrics", "cluster", "page"),  # monitoring and failover must work under overload
@@ -92,6 +93,8 @@ class ApiAdmissionPolicy:
         if route != "files" and route.partition("/")[0] in _UNQUEUED_ROUTES:
             return None
         if route == "upload" and method in ("HEAD", "DELETE"):  # one renews an upload, and the other frees it
+            return None
+        if method == "HEAD" and route == "dirs" and self._path_of(target) == _READINESS_TARGET:
             return None
         if method in ("GET", "HEAD"):
             return _READ_CLASSES.get(route, RequestClass.OTHER)
