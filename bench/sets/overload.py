@@ -1,4 +1,5 @@
-"""What happens when requests arrive at five times the rate that a system can serve, and afterwards.
+"""What happens when requests arrive at five times the rate that a system can serve, and afterwards; and when
+workers that retry start gradually.
 
 The load generator gets one core and the servers the others, so that its work does not reduce their capacity. Each
 measurement starts new servers, so that a system that has collapsed does not distort the next one.
@@ -33,6 +34,7 @@ from bench.objects import ObjectFactory, StoredObject
 from bench.open_loop import Exchange, Generator, Outcome, Record
 from bench.results import RAFTFS, Sample
 from bench.run import Run, verify
+from bench.sdk_workers import run_workers
 from bench.signing import BUCKET, Signer
 from bench.throttle import throttled
 from raftfs.testing import LocalCluster
@@ -47,6 +49,11 @@ _REPETITIONS: Final = 3  # of medium requests, whose results are nearest to the 
 _AFTERWARDS_S: Final = 6.0  # for which latency is watched after the load
 _QUIET_PER_S: Final = 2.0
 _QUIET_SHARE_MAX: Final = 0.1  # of the capacity
+_RAMP_S: Final = 8.0
+_RAMP_PUT_BYTES: Final = 4 * _MIB
+_RAMP_WORKERS_MIN: Final = 32
+_RAMP_WORKERS_MAX: Final = 600
+_RAMPS: Final = ((6, False), (25, False), (15, True))  # the expected wait of all workers, and whether it is throttled
 _WEBDAV_ADDRESS: Final = "127.0.0.1:9400"
 _PEER: Final = "MinIO"
 _WITH_TLS: Final = "raftfs with TLS"
@@ -109,6 +116,41 @@ def measure(run: Run) -> None:
             is_repeated = name == RAFTFS and workload.size == _MEDIUM_PUT.size
             for _ in range(_REPETITIONS if is_repeated else 1):
                 _measure_and_record(run, label, workload, name, is_throttled)
+        for wait_s, is_throttled in _RAMPS:
+            label = f"Ramp of boto3 to {wait_s} s{', throttled' if is_throttled else ''}"
+            if re.search(run.options.only, label):
+                _record(run, label, _measure_ramp(run, wait_s, is_throttled))
+
+
+def _measure_ramp(run: Run, wait_s: float, is_throttled: bool) -> dict[str, float]:
+    """Start as many workers as the cluster serves in ``wait_s``."""
+    directory = run.subdirectory("servers")
+    seconds = run.options.overload_seconds
+    with ExitStack() as stack:
+        with _on_cores_of_servers():
+            cluster = stack.enter_context(LocalCluster(nodes=3, dir=directory, s3=True))
+        endpoint = servers.raftfs_endpoint(cluster)
+        stack.enter_context(_on_core_of_generator())
+        if is_throttled:
+            stack.enter_context(throttled(endpoint.node_pids, _THROTTLED_SHARE_FOR_CHUNKS))
+        few = run_workers(endpoint, 4, _RAMP_PUT_BYTES, 0.0, _CAPACITY_S)
+        capacity = _completed_per_s(few.records, few.started_s, _CAPACITY_S)
+        verify(capacity > 0, f"no request completed: {few.records[-1].detail}")
+        count = min(max(round(capacity * wait_s), _RAMP_WORKERS_MIN), _RAMP_WORKERS_MAX)
+        puts = run_workers(endpoint, count, _RAMP_PUT_BYTES, _RAMP_S, seconds)
+        peak_bytes = max(map(machine.peak_rss_bytes, endpoint.pids))
+    shutil.rmtree(directory)
+    os.sync()
+    completed = [one for one in puts.records if one.outcome is Outcome.COMPLETED]
+    return {
+        "capacity, /s": capacity,
+        "completed, % of it": 100 * _completed_per_s(completed, puts.started_s, seconds) / capacity,
+        "p99, s": _p99([_latency_s(one) for one in completed]),
+        "resets and timeouts": sum(one.outcome is Outcome.FAILED for one in puts.records),
+        "peak memory, MiB": peak_bytes / _MIB,
+        "retries": puts.retries,
+        "failed puts": len(puts.records) - len(completed),
+    }
 
 
 def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_throttled: bool) -> None:
@@ -125,6 +167,10 @@ def _measure_and_record(run: Run, label: str, workload: Workload, name: str, is_
             values = uvloop.run(_overload(run, system, requests, min(run.options.clients, workload.clients_max)))
     shutil.rmtree(directory)
     os.sync()
+    _record(run, label, values)
+
+
+def _record(run: Run, label: str, values: dict[str, float]) -> None:
     print(f"  {label}: {', '.join(f'{column} {value:.4g}' for column, value in values.items())}", flush=True)
     for column, value in values.items():
         if math.isfinite(value):  # there is no latency if no request has completed

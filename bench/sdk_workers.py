@@ -1,0 +1,59 @@
+"""Workers that start one after another, and put objects with boto3 and its retries."""
+
+from __future__ import annotations
+
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Final, NamedTuple
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from bench.open_loop import Outcome, Record
+from bench.servers import Endpoint
+from bench.signing import BUCKET
+
+_ATTEMPTS: Final = 3  # as in the AWS CLI
+_OFFSETS: Final = 1024 * 1024  # each put starts elsewhere in the same random bytes, so that none is deduplicated
+
+
+class Puts(NamedTuple):
+    """A record spans all attempts of a put. Times are those of ``time.monotonic``."""
+
+    started_s: float
+    records: list[Record]
+    retries: int
+
+
+def run_workers(endpoint: Endpoint, count: int, size: int, ramp_s: float, seconds: float) -> Puts:
+    """Start ``count`` workers within ``ramp_s``. Each sends its next put when the previous one has ended."""
+    config = Config(retries={"mode": "standard", "total_max_attempts": _ATTEMPTS}, max_pool_connections=count)
+    session = boto3.Session(endpoint.access_key, endpoint.secret_key, region_name="us-east-1")
+    s3 = session.client("s3", endpoint_url=endpoint.url, config=config)
+    attempts: list[None] = []
+    s3.meta.events.register("before-send", lambda **_: attempts.append(None))
+    data = os.urandom(size + _OFFSETS)
+    records: list[Record] = []
+    started_s = time.monotonic()
+
+    def work(number: int) -> None:
+        time.sleep(ramp_s * number / count)
+        for offset in range(number, _OFFSETS, count):
+            sent_s = time.monotonic()
+            if sent_s > started_s + seconds:
+                return
+            try:
+                s3.put_object(Bucket=BUCKET, Key=f"new/{offset}", Body=data[offset : offset + size])
+            except ClientError as error:
+                records.append(Record(sent_s, time.monotonic(), Outcome.REJECTED, str(error)))
+            except BotoCoreError as error:
+                records.append(Record(sent_s, time.monotonic(), Outcome.FAILED, str(error)))
+            else:
+                records.append(Record(sent_s, time.monotonic(), Outcome.COMPLETED))
+
+    with closing(s3), ThreadPoolExecutor(count) as pool:
+        list(pool.map(work, range(count)))
+    return Puts(started_s, records, len(attempts) - len(records))
