@@ -10,6 +10,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, closing
+from contextvars import ContextVar
 from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import urlsplit
@@ -17,6 +18,8 @@ from urllib.parse import urlsplit
 import pytest
 from multidict import CIMultiDict
 
+from raftfs import limits
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
@@ -32,7 +35,7 @@ SIZES = {RequestClass.SMALL_WRITE: 100, RequestClass.MEDIUM_WRITE: 300_000, Requ
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class _App:
+class RecordingApp:
     """Records the requests that it has received whole."""
 
     has_audit_log, deadline_s = False, 60.0
@@ -45,11 +48,11 @@ class _App:
     async def respond(self, request: Request) -> Response:
         self.stored[request.path] = await request.body.read_all(10_000_000)
         self.timeouts_s.append(request.timeout_s)
-        return Response(b"done")
+        return Response()
 
 
 class Site:
-    def __init__(self, app: _App, server: HttpServer, stack: AsyncExitStack) -> None:
+    def __init__(self, app: RecordingApp, server: HttpServer, stack: AsyncExitStack) -> None:
         self.app, self.server, self.url, self._stack = app, server, server.url, stack
         self._tickets = []
 
@@ -83,7 +86,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 @pytest.fixture
 async def site() -> AsyncIterator[Site]:
-    app = _App()
+    app = RecordingApp()
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server, AsyncExitStack() as stack:
         yield Site(app, server, stack)
 
@@ -153,7 +156,7 @@ async def test_rejection_reaches_a_client_over_tls(tmp_path: Path, request_class
                 assert b"overloaded" in response.read()
                 return response.status
 
-    app, tls = _App(), SimpleNamespace(server=server_context(files.cert, files.key))
+    app, tls = RecordingApp(), SimpleNamespace(server=server_context(files.cert, files.key))
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, tls=tls) as server:
         site = Site(app, server, AsyncExitStack())
         for each in SIZES:
@@ -162,10 +165,11 @@ async def test_rejection_reaches_a_client_over_tls(tmp_path: Path, request_class
         await until(lambda: not server.connections)
 
 
-async def test_client_that_expects_continue_is_rejected_before_it_sends_its_body(site: Site) -> None:
+async def test_forwarding_server_is_rejected_before_it_sends_its_body(site: Site) -> None:
     site.fill(RequestClass.LARGE_WRITE)
     reader, writer = await site.connect()
-    writer.write(request("PUT", "/v1/files/a", Content_Length="9000000", Expect="100-continue", Raftfs_Timeout="0.2"))
+    headers = {"Expect": "100-continue", "Raftfs_Timeout": "0.2", "Raftfs_Forwarded": "1"}
+    writer.write(request("PUT", "/v1/files/a", Content_Length="9000000", **headers))
     head = await reader.readuntil(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 503 ")
     assert b"Connection: close" in head
@@ -221,6 +225,35 @@ async def test_full_class_delays_neither_other_classes_nor_health_checks_and_lea
         assert (await send_raw(site.url, data)).status == 200
 
 
+async def test_readiness_probe_of_a_gateway_waits_in_no_queue(site: Site) -> None:
+    for each in RequestClass:
+        site.fill(each)
+    async with GatewayClient(site.url, direct=False) as store:
+        reads = [asyncio.create_task(store.stat("/a")) for _ in range(3 * limits.CLIENT_CONNECTIONS_MAX)]
+        await site.until_waiting(limits.CLIENT_CONNECTIONS_MAX)
+        await store.probe_readiness(10)
+        for task in reads:
+            task.cancel()
+        await asyncio.gather(*reads, return_exceptions=True)
+
+
+@pytest.mark.parametrize("is_admitted", [True, False])
+async def test_decision_does_not_run_in_the_context_of_another_request(site: Site, is_admitted: bool) -> None:
+    caller = ContextVar("caller", default="nobody")
+    decisions = []
+    admission = site.server.admission
+    site.fill(RequestClass.SMALL_WRITE)
+    ticket = admission.issue("PUT", "/v1/files/a", CIMultiDict(), 1)
+    caller.set("another request")
+    admission.enqueue(ticket, 0, lambda decision: decisions.append((decision, caller.get())))
+    if is_admitted:
+        site.open_up()
+    else:
+        admission.close()
+    await until(lambda: decisions)
+    assert decisions == [(is_admitted, "nobody")]
+
+
 async def test_probes_tell_the_sender_of_a_queued_upload_to_keep_waiting(site: Site) -> None:
     site.fill(RequestClass.LARGE_WRITE)
     assert "raftfs-transferring" not in (await send_raw(site.url, request("GET", "/readyz"))).headers
@@ -254,7 +287,7 @@ async def test_queued_gets_of_an_owner_who_downloads_wait_with_the_downloads() -
 
 
 async def test_server_that_stops_rejects_the_waiting_requests() -> None:
-    app = _App()
+    app = RecordingApp()
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
         Site(app, server, AsyncExitStack()).fill(RequestClass.SMALL_WRITE)
         sending = asyncio.create_task(send_raw(server.url, put("a", b"x")))
@@ -296,6 +329,7 @@ def test_s3_requests_belong_to_their_access_key(target: str, authorization: str)
         (("s3.test",), "/?list-type=2", RequestClass.LISTING),
         (("s3.test",), "/key", RequestClass.READ),
         ((), "/minio/health/live", None),
+        ((), "/readyz?verbose", None),
     ],
 )
 def test_classes_of_s3_reads(domains: tuple[str, ...], target: str, expected: RequestClass | None) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final, Generic, TypeVar, cast
 
 from raftfs.common.net.buffers import new_buffer
+from raftfs.common.net.transports import close_once
 
 ResponseT = TypeVar("ResponseT")
 LENGTH: Final = struct.Struct(">I")
@@ -176,7 +177,7 @@ class Connection(asyncio.BufferedProtocol):
         self._flush_batched_frames()
         self.closed = True
         if self._transport is not None:
-            self._transport.close()
+            close_once(self._transport)
 
     def abort(self) -> None:
         """Close immediately, discarding unsent data."""

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
 
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.common.net.tls import server_context
 from tests.support.raw_http import read_response, request, send_raw
+from tests.system.tls.invalid_certificates import valid_certificate
 
 CONNECTIONS_MAX = 3
 ATTACKERS = 50
@@ -96,6 +102,33 @@ async def test_request_whose_head_never_ends_times_out() -> None:
                     await asyncio.sleep(0.02)
                 with suppress(ConnectionError):
                     assert await closed == b""
+
+
+def test_tls_connection_that_is_swept_twice_can_be_evicted(tmp_path: Path) -> None:
+    """Its client ignores the TLS shutdown. The server runs on asyncio's own loop, to get asyncio's TLS transport."""
+    files = valid_certificate(tmp_path, "server")
+    tls = SimpleNamespace(server=server_context(files.cert, files.key))
+    context = ssl.create_default_context(cafile=tmp_path / "ca.crt")
+
+    def get(port: int) -> ssl.SSLSocket:
+        client = context.wrap_socket(socket.create_connection(("127.0.0.1", port), 15), server_hostname="127.0.0.1")
+        client.sendall(request("GET", "/livez"))
+        assert client.recv(1000).startswith(b"HTTP/1.1 200 ")
+        return client
+
+    async def main() -> None:
+        async with HttpServer(_GatedApp(), "127.0.0.1:0", grace_s=0.1, connections_max=1, tls=tls) as server:
+            with await asyncio.to_thread(get, urlsplit(server.url).port):
+                (connection,) = server.connections
+                connection.close()
+                connection.close()
+                (await asyncio.to_thread(get, urlsplit(server.url).port)).close()
+            async with asyncio.timeout(15):
+                while server.connections:  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        runner.run(main())
 
 
 class _BodyReadingApp(_GatedApp):

@@ -23,6 +23,7 @@ from multidict import CIMultiDictProxy
 
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
+from raftfs.common.http.connections import early_rejection
 from raftfs.common.http.connections.half_closed import READ_METHODS, has_stopped_sending, wrap_with_disconnect_probe
 from raftfs.common.http.connections.interfaces import ConnectionOwner
 from raftfs.common.http.connections.send_pace import SendPace
@@ -111,6 +112,21 @@ def warn_if_aiohttp_unsupported() -> None:
         )
 
 
+class _ResponseWithoutLength(web.StreamResponse):
+    """See ``early_rejection``. aiohttp itself would add a length or chunked encoding."""
+
+    def __init__(self, response: Response, body: bytes) -> None:
+        super().__init__(status=response.status)
+        self._encoded = early_rejection.encode_without_length(response, body)
+        self.force_close()
+
+    async def prepare(self, request: web.BaseRequest) -> None:
+        await request.writer.write(self._encoded)
+
+    async def write_eof(self, data: bytes = b"") -> None:
+        """Do nothing, because the end of the connection ends the response."""
+
+
 class AiohttpExchange:
     """One request that aiohttp has parsed: reads its body and writes its response."""
 
@@ -126,6 +142,16 @@ class AiohttpExchange:
         self.body = RequestBody(size, self, expects_continue="Expect" in self.headers and not handler.is_body_requested)
         self.sent_response: web.StreamResponse | None = None
         self.ticket = handler.take_ticket()
+        self._owes_continue = early_rejection.client_expects_continue(self.headers) and not handler.is_body_requested
+
+    @property
+    def _is_body_withheld(self) -> bool:
+        content = self._request.content
+        return self._owes_continue and not content.total_bytes and not content.is_eof()
+
+    def _close_if_body_withheld(self) -> None:
+        if self._is_body_withheld:
+            self._request.protocol.force_close()
 
     @property
     def buffered_bytes_max(self) -> int:
@@ -153,6 +179,7 @@ class AiohttpExchange:
         return None
 
     async def send_continue(self) -> None:
+        self._owes_continue = False
         await self._request.writer.write(CONTINUE_RESPONSE)
         # aiohttp treats any output as the start of the response, but "100 Continue" is not.
         self._request.writer.output_size = 0
@@ -179,6 +206,10 @@ class AiohttpExchange:
         writer, handler = self._request.writer, self._request.protocol
         assert isinstance(handler, AiohttpHandler)
         handler.cancellable_task = None
+        if self._is_body_withheld and early_rejection.is_rejection(response) and self.method != "HEAD":
+            self.sent_response = _ResponseWithoutLength(response, first)
+            asyncio.get_running_loop().call_later(early_rejection.WITHHELD_BODY_WAIT_S, self._close_if_body_withheld)
+            return len(first)
         if isinstance(response.body, bytes):
             self.sent_response = buffered = web.Response(
                 body=first or None, status=response.status, headers=response.headers

@@ -22,6 +22,7 @@ from raftfs.common.http import chunked_body
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.body_collector import BodyCollector
+from raftfs.common.http.connections import early_rejection
 from raftfs.common.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.common.http.connections.body_discarder import BodyDiscarder
 from raftfs.common.http.connections.excess_connections import ExcessConnections
@@ -39,6 +40,7 @@ from raftfs.common.http.response import Response
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.net.spool import Spool
+from raftfs.common.net.transports import close_once
 from raftfs.common.protocol import multiplexing_protocol
 from raftfs.errors import Overloaded, Unavailable
 from raftfs.limits import (
@@ -129,6 +131,9 @@ class HttpConnection(asyncio.Protocol):
             self.abort()
             return
         transport = self._transport
+        if transport.is_closing():
+            transport.abort()
+            return
         self.connection_lost(None)
         self.server.excess_connections.reject(transport)
 
@@ -139,7 +144,7 @@ class HttpConnection(asyncio.Protocol):
         if self._aiohttp_handler is not None:
             self._aiohttp_handler.force_close()
         elif self._transport is not None:
-            self._transport.close()
+            close_once(self._transport)
 
     async def shutdown(self, grace_s: float) -> None:
         """Stop accepting requests, and abort a response that takes longer than ``grace_s``."""
@@ -150,7 +155,7 @@ class HttpConnection(asyncio.Protocol):
         if self._call is not None:
             self._call.fall_back_to_slow_path()
         if self._task is None:
-            self._transport.close()
+            close_once(self._transport)
             return
         if not (await asyncio.wait((self._task,), timeout=grace_s))[0]:
             self._task.cancel()
@@ -164,7 +169,7 @@ class HttpConnection(asyncio.Protocol):
         self._transport.set_protocol(self)
         self._transport.resume_reading()
         if self.server.is_closing:
-            self._transport.close()
+            close_once(self._transport)
 
     # --- asyncio protocol ----------------------------------------------------------------------------------------
 
@@ -291,11 +296,14 @@ class HttpConnection(asyncio.Protocol):
         end = _end_of(head)
         missing_bytes = end - len(self._buffer)
         self._buffer = self._buffer[end:]
-        # It is unknown whether a client that expects "100 Continue" will send its body.
-        self._should_close = not head.is_simple or (missing_bytes > 0 and _EXPECT in head.headers)
+        requests_body = early_rejection.client_expects_continue(head.headers)
+        may_omit_body = missing_bytes > 0 and _EXPECT in head.headers and not requests_body
+        self._should_close = not head.is_simple or may_omit_body
         response = self.server.admission.encoded_rejection(head.method, close=self._should_close)
+        if requests_body:
+            response = CONTINUE_RESPONSE + response
         if missing_bytes > 0 and not self._half_closed:
-            self._discarder = BodyDiscarder(self._transport, missing_bytes, self._transport.close)
+            self._discarder = BodyDiscarder(self._transport, missing_bytes, partial(close_once, self._transport))
             self._transport.write(response)
             self._discard(self._discarder, b"")
         else:
@@ -413,6 +421,7 @@ class HttpConnection(asyncio.Protocol):
         assert self._transport is not None
         self._clear_partial_request()
         incoming = self._incoming = IncomingBody(self._transport, size, has_waited=self._has_waited)
+        incoming.is_withheld = expects_continue and early_rejection.client_expects_continue(head.headers)
         self._buffer, self._is_head, self._is_cancellable = incoming.feed(self._buffer[head.body_start :]), False, False
         if self._half_closed:
             incoming.cut_off()
@@ -547,7 +556,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _start_next_request_or_close(self, transport: asyncio.Transport) -> None:
         if self._should_close or self.server.is_closing or (self._half_closed and not self._buffer):
-            transport.close()
+            close_once(transport)
         elif self._buffer:
             transport.resume_reading()
             self._start_next_request()
@@ -555,6 +564,11 @@ class HttpConnection(asyncio.Protocol):
     async def send(self, response: Response, first: bytes) -> int:
         transport = self._require_transport()
         self._should_close, self._is_cancellable = response.closes_connection, False
+        if self._incoming is not None and self._incoming.is_withheld and early_rejection.is_rejection(response):
+            self._should_close = True
+            transport.write(early_rejection.encode_without_length(response, first))
+            asyncio.get_running_loop().call_later(early_rejection.WITHHELD_BODY_WAIT_S, self._incoming.end_if_withheld)
+            return len(first)
         if isinstance(response.body, bytes):
             head = encode_response_head(
                 response, length=len(first), is_head=self._is_head, close=response.closes_connection

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from functools import partial
 
 from raftfs.common.http.admission.controller import AdmissionController
+from raftfs.common.http.connections import early_rejection
 from raftfs.common.http.connections.body_discarder import BodyDiscarder
+from raftfs.common.http.http11 import CONTINUE_RESPONSE
+from raftfs.common.net.transports import close_once
 
 
 class ExcessConnections:
@@ -22,7 +26,7 @@ class ExcessConnections:
         if len(self._lingering) >= self._lingering_max:
             oldest = next(iter(self._lingering))
             del self._lingering[oldest]
-            oldest.close()
+            close_once(oldest)
         self._lingering[transport] = None
         transport.set_protocol(_Rejection(transport, self._admission, self._lingering))
 
@@ -41,11 +45,13 @@ class _Rejection(asyncio.Protocol):
         self._admission = admission
         self._lingering = lingering
         self._has_responded = False
-        self._discarder = BodyDiscarder(transport, sys.maxsize, transport.close)
+        self._discarder = BodyDiscarder(transport, sys.maxsize, partial(close_once, transport))
 
     def data_received(self, data: bytes) -> None:
         if not self._has_responded:
             self._has_responded = True
+            if early_rejection.unparsed_client_expects_continue(data):
+                self._transport.write(CONTINUE_RESPONSE)
             method = next((each for each in ("GET", "HEAD") if data.startswith(each.encode())), "OTHER")
             self._transport.write(self._admission.encoded_rejection(method, close=True))
         self._discarder.feed(data)

@@ -39,6 +39,7 @@ class IncomingBody:
     def __init__(self, transport: asyncio.Transport, size: int, *, has_waited: bool = False) -> None:
         self._transport, self.missing_bytes = transport, size
         self._has_waited = has_waited
+        self.is_withheld = False  # the client still waits for "100 Continue"
         self._socket = SocketReader(transport)
         self._reads_socket = False  # implies that the transport is paused
         self._pieces = deque[bytes]()
@@ -51,6 +52,8 @@ class IncomingBody:
         """Take received bytes, and return those that follow the body."""
         piece, rest = data[: self.missing_bytes], data[self.missing_bytes :]
         self.missing_bytes -= len(piece)
+        if piece:
+            self.is_withheld = False
         if piece and not self._is_discarding:
             self._short_pieces = self._short_pieces + 1 if len(piece) < TRICKLE_PIECE_BYTES else 0
             is_trickling = self._short_pieces > TRICKLE_PIECES_MIN
@@ -99,8 +102,13 @@ class IncomingBody:
         self._socket.close()
         self._changed.set()
 
+    def end_if_withheld(self) -> None:
+        if self.is_withheld:
+            self.cut_off()
+
     async def send_continue(self) -> None:
-        if not self._transport.is_closing():
+        if not self._transport.is_closing() and not self._is_discarding:
+            self.is_withheld = False
             self._transport.write(CONTINUE_RESPONSE)
 
     def read_nowait(self) -> bytes:
