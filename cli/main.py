@@ -29,6 +29,9 @@ def main() -> None:
         from raftfs_cli.process import container
 
         container.exec_default_command()
+    if isinstance(sys.stdout, io.TextIOWrapper) and isinstance(sys.stdout.buffer, io.FileIO):
+        # With PYTHONUNBUFFERED, as in many images, the rest of a short write to a full disk would be dropped silently.
+        sys.stdout = open(sys.stdout.fileno(), "w", 1, sys.stdout.encoding, closefd=False)  # noqa: SIM115 - until exit
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             if sys.platform == "win32" and "PYTHONIOENCODING" not in os.environ:

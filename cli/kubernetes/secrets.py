@@ -5,13 +5,13 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
-import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from raftfs import limits
+from raftfs.common.disk.private_files import create_durably
 from raftfs.common.net import certificates, tokens
 from raftfs.errors import ConfigError
 
@@ -41,8 +41,8 @@ def build_secrets(
         on_create(certificates.make_ca(folder))
     for file in [f"{token}.token" for token in _TOKENS] + [f"{key}.secret" for key in s3_keys]:
         if not (path := folder / file).exists():
-            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as new:
-                print(tokens.make_token() if path.suffix == ".token" else tokens.make_s3_secret(), file=new)
+            secret = tokens.make_token() if path.suffix == ".token" else tokens.make_s3_secret()
+            create_durably(path, f"{secret}\n".encode())
             on_create(path)
     credentials = {f"{token}.token": tokens.read_token(f"@{folder / token}.token") for token in _TOKENS}
     credentials |= {path.name: tokens.read_secret_file(path) for path in sorted(folder.glob("*.secret"))}

@@ -16,7 +16,7 @@ from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
 from raftfs.client.http import encoding
-from raftfs.client.http.body import open_body, open_local_body
+from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
@@ -109,7 +109,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         """
         name = paths.normalize_target(remote)
         if isinstance(local, (str, PathLike)):
-            body = await asyncio.to_thread(open_local_body, local)
+            body = await asyncio.to_thread(_open_upload_source, local, name)
         else:
             body = await open_body(local)
         with progress_reporter(progress, name) as report:
@@ -196,6 +196,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
                     await self.mkdir(top, parents=True, exist_ok=True)
                 sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, report_error)
                 sent |= await tree_upload.upload_links(self, tree.links, ack, report_error, {})
+            tree_upload.warn_about_followed_links(tree.followed_links, sent)
         return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def get_tree(
@@ -225,6 +226,13 @@ class AsyncClient(FileTransferMixin, Namespaces):
         target = LocalTarget(local, paths.normalize(remote), Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
         return await download_tree(self, target, progress, concurrency, consistency, revision)
+
+
+def _open_upload_source(local: StrPath, remote: str) -> Body:
+    body = open_local_body(local)
+    if stored_links.is_created_link(Path(local)):
+        tree_upload.warn_about_followed_links([remote], [remote])
+    return body
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:

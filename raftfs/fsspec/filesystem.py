@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from glob import has_magic
+from pathlib import Path
 from typing import IO, Any, Final, Literal
 
 from fsspec.asyn import AsyncFileSystem, get_loop, sync, sync_wrapper
@@ -28,9 +29,12 @@ from raftfs.client.api.file_objects.open_files import parse_mode
 from raftfs.client.api.history import History
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
+from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.connections import Connection
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
+from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
+from raftfs.client.threads import run_in_thread
 from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings, windows_paths
@@ -394,7 +398,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if isinstance(lpath, (str, os.PathLike)):
             remote_spellings.require_local_destination(lpath)
             _check_names_from_store(path, os.fspath(lpath))
-            os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
+            await run_in_thread(_make_local_directory, Path(os.path.abspath(lpath)).parent, {})
         try:
             await self.client.get(path, lpath, revision=revision, progress=_adapt_progress_callback(callback))
         except IsADirectory:
@@ -402,7 +406,28 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 raise
             os.makedirs(lpath, exist_ok=True)
 
+    async def _create_local_directories(self, infos: dict[str, Any]) -> None:
+        for local, info in infos.items():
+            _check_names_from_store(info["name"], local)
+            if info["type"] == "directory":
+                await run_in_thread(_make_local_directory, Path(local), info.get("metadata", {}))
+
     # Writing
+
+    async def _create_stored_directories(self, sources: dict[str, str]) -> None:
+        self._require_writable()
+        restricted = {}
+        for path, local in sources.items():
+            if os.path.isdir(local) and (metadata := modes.metadata_for_directory(os.stat(local).st_mode)):
+                restricted[self._strip_protocol(path)] = metadata
+        running = RaftfsTransaction.current(self)
+        if running is None:
+            await create_directories(self.client, restricted)
+            return
+        for path, metadata in restricted.items():
+            if not await self._exists(path):
+                running.changes.mkdir(path, parents=True, exist_ok=True)
+                running.changes.set_metadata(path, metadata)
 
     async def _pipe_file(
         self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **_: Any
@@ -583,6 +608,11 @@ def _strip_own_url(kind: type[RaftfsFileSystem], host: str | None, options: Opti
         if named and named not in (host, options.connection):
             urls.require_same_cluster(named, options)
     return kind._strip_protocol(path)
+
+
+def _make_local_directory(path: Path, metadata: dict[str, str]) -> None:
+    stored_links.reject_created_links(path)
+    durability.make_directories(path, modes.for_new_directory(metadata))
 
 
 def _check_names_from_store(path: str, local: str) -> None:

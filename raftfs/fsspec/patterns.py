@@ -80,11 +80,26 @@ class LiteralPathFileSystem(AsyncFileSystem):
     ) -> Any:  # fmt: skip
         for one in lpath if isinstance(lpath, list) else [lpath]:
             remote_spellings.require_local_destination(one)  # before fsspec makes it absolute
+        if recursive and maxdepth is None and isinstance(rpath, str) and not isinstance(lpath, list):
+            top = make_path_posix(lpath)
+            infos = await self._find(rpath, withdirs=True, detail=True) if await self.is_literal_path(rpath) else {}
+            if infos:
+                found = sorted(infos)
+                rpath, lpath = found, _destination_paths(rpath, found, top, os.path.isdir(top))
+                await self._create_local_directories(dict(zip(lpath, map(infos.get, found), strict=True)))
         if not isinstance(lpath, list) and await self._exists_and_looks_like_glob(rpath):
             lpath = make_path_posix(lpath)
             found = await self._expand_literal_path(rpath, recursive, maxdepth)
             rpath, lpath = found, _destination_paths(rpath, found, lpath, os.path.isdir(lpath))
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
+
+    async def _create_local_directories(self, infos: dict[str, Any]) -> None:
+        """Called before a recursive download, with the source of each local path, parents first."""
+        raise NotImplementedError
+
+    async def _create_stored_directories(self, sources: dict[str, str]) -> None:
+        """Called before an upload, with the local source of each path in the store."""
+        raise NotImplementedError
 
     async def _exists_and_looks_like_glob(self, path: Any) -> bool:
         """Return True for an existing path that fsspec would mistake for a pattern."""
@@ -107,6 +122,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
             if not recursive or maxdepth is not None:
                 found = [one for one in found if not os.path.isdir(one)]
             lpath, rpath = found, _destination_paths(lpath, found, rpath, await self._isdir(rpath))
+            await self._create_stored_directories(dict(zip(rpath, lpath, strict=True)))
         elif isinstance(lpath, str):
             lpath = _escape_existing_prefix(lpath)
         elif not isinstance(rpath, list):

@@ -110,3 +110,12 @@ def test_type_checkers_accept_both_names_and_reject_mistakes(checker, tmp_path: 
     errors = checker(tmp_path)
     assert {place: message for place, message in errors.items() if place not in expected} == {}
     assert errors.keys() == expected
+
+
+def test_transaction_pickled_by_0_3_0_can_be_used() -> None:
+    old = raftfs.Transaction()
+    fields = ("result", "conditions", "operations", "marker", "authors", "revision_floor", "bodies")
+    old.__dict__ = {name: getattr(old, name) for name in fields}
+    loaded = pickle.loads(pickle.dumps(old))
+    loaded.mkdir("/a")
+    assert len(loaded.operations) == 1

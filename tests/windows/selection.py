@@ -60,6 +60,7 @@ SKIPPED: dict[str, list[str]] = {
         "client/api/test_calls.py::test_put_tree_rejects_an_invalid_tree_before_uploading",
         "client/api/test_calls.py::test_put_tree_reports_unsendable_files_to_on_error",
         "client/http/test_unresponsive_servers.py::test_client_fails_over_quickly_from_a_dead_machine",
+        "client/local/test_full_disk.py",
         "client/local/test_local_files.py::test_upload_reads_pipes_and_proc_files_to_eof",
         "client/local/test_local_files.py::test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof",
         "client/local/test_local_files.py::test_download_writes_into_pipes_and_devices_without_replacing_them",
@@ -70,6 +71,7 @@ SKIPPED: dict[str, list[str]] = {
         "cli/commands/files/test_file_commands.py::test_shell_prompts_on_a_terminal",
     ],
     "needs the file modes of POSIX": [
+        "client/local/test_modes_and_links.py",
         "client/local/test_inaccessible_files.py",
         "cli/commands/admin/test_connections.py::test_managing_connections",
         "client/api/test_tree_transfer.py::test_executable_bit_is_preserved",

@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from raftfs.common.disk.private_files import fill_durably
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.credentials import grants_text, parse_expiry, reserving_secret_file
 from raftfs_cli.terminal import output
@@ -47,7 +48,7 @@ def create(
         if file is None:
             output.result(key, *lines)
             return
-        file.write_text("".join(f"{line}\n" for line in lines))
+        fill_durably(file, "".join(f"{line}\n" for line in lines).encode())
     fields = key.model_dump(exclude={"secret"}) | {"file": str(file)}
     output.result(fields, f"created personal key {key.name} (saved in {file})")
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 import typer
 
 from raftfs.common.disk import text_files
+from raftfs.common.disk.private_files import fill_durably
 from raftfs.common.wording import plural
 from raftfs.errors import ConfigError, Forbidden, RaftfsError
 from raftfs_cli.arguments import connection
@@ -135,7 +136,7 @@ def create(
     with reserving_secret_file(secret_to):
         secret, has_auth = connection.run_with_client(partial(_register, wanted))
         if secret_to is not None:
-            secret_to.write_text(f"{secret}\n")
+            fill_durably(secret_to, f"{secret}\n".encode())
     saved_in = secret_to if s3 else secret_to or file
     _print_created(wanted, secret, saved_in, has_auth=has_auth)
     _warn_if_auth_disabled(has_auth)

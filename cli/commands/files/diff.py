@@ -130,7 +130,8 @@ async def _diff_files_and_return_equal(
             if file is None:
                 label = paths.normalize(side.path) + ("" if at is None else f"@{at}")
                 file = Path(temp_dir, str(number))
-                await client.get(side.path, file, revision=at)
+                with await asyncio.to_thread(file.open, "wb") as copy:  # a stored link is compared as text
+                    await client.get(side.path, copy, revision=at)
             files.append(str(file))
             labels += ["--label", output.printable(label, allowed="")]
         command = [program, "-u", *labels, "--", *files]

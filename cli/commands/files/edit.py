@@ -10,10 +10,13 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
+from raftfs.client.local import durability
 from raftfs.client.local.names import safe_local_path
+from raftfs.client.local.stored_links import is_stored_link
 from raftfs.common import paths
 from raftfs.common.disk import portability
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound, RaftfsError
@@ -51,7 +54,10 @@ def edit(path: Annotated[str, store_paths.path_argument(help="A file. If it does
         _remove_edit_directory(copy)
         raise
     old, started_s = copy.read_bytes(), time.monotonic()
-    _run_editor(copy)
+    try:
+        _run_editor(copy)
+    finally:
+        _flush_edits(copy)
     new = copy.read_bytes() if copy.exists() else old
     if new == old and (before is not None or not new):
         if time.monotonic() - started_s < _EDITOR_RUN_S_MIN:
@@ -77,7 +83,7 @@ def edit(path: Annotated[str, store_paths.path_argument(help="A file. If it does
 def _create_edit_directory() -> Path:
     """Create a directory for one edited file, in a location that survives a reboot. Raises OSError."""
     top = portability.state_directory() / "raftfs" / "edits"
-    top.mkdir(mode=0o700, parents=True, exist_ok=True)
+    durability.make_directories(top, 0o700)
     return Path(tempfile.mkdtemp(dir=top))
 
 
@@ -92,7 +98,10 @@ async def _download_for_edit(client: AsyncClient, path: str, copy: Path) -> Entr
         return None
     if entry.type == "directory":
         raise IsADirectory(f"{path} is a directory")
-    await client.get(path, copy, revision=at)
+    if is_stored_link(entry):
+        raise InvalidRequest(f"{path} is a symbolic link: edit its target, which `raftfs cat` prints")
+    with copy.open("wb") as file:  # the stored mode may be read-only, and the directory is private
+        await client.get(path, file, revision=at)
     return entry
 
 
@@ -112,6 +121,13 @@ def _run_editor(copy: Path) -> None:
         signal.signal(signal.SIGINT, before)
     if code:
         raise UnsavedEdit(f"the editor exited with code {code}, so the file was not uploaded. Your edits are in {copy}")
+
+
+def _flush_edits(copy: Path) -> None:
+    """Until the upload has succeeded, this is the only copy. A failure here must not prevent that upload."""
+    with suppress(OSError):
+        durability.flush_files([copy])
+        durability.flush_directories(copy.parents[:2])
 
 
 async def _upload_if_unchanged(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:

@@ -13,6 +13,7 @@ from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from raftfs import limits
+from raftfs.client.local import durability, stored_links
 from raftfs.common import paths
 from raftfs.common.disk import windows_paths
 from raftfs.common.revisions import FileRevision
@@ -316,7 +317,8 @@ async def _download_file_or_tree(
         return {"path": entry.path, "local": str(local), "type": "directory", **counts}
     if local.is_dir():  # ``get`` would put the file inside it
         raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), str(local))
-    local.parent.mkdir(parents=True, exist_ok=True)
+    stored_links.reject_created_links(local.parent)
+    durability.make_directories(local.parent)
     size = await client.get(entry.path, local, progress=report, **options)
     return {"path": entry.path, "local": str(local), "type": "file", "size": size}
 

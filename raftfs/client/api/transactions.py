@@ -64,6 +64,8 @@ class Transaction:
     previous ones. They are committed when the block ends, or discarded if it raises an exception. After that,
     every method raises ValueError."""
 
+    _has_ended = False  # for a transaction that release 0.3.0 has pickled
+
     def __init__(self, asked: TransactionRequest | None = None) -> None:
         """Start with the preconditions and operations of the request ``asked``, if one is given."""
         # ``Any`` instead of ``None``, as in typeshed, so that type checkers accept both ``tx.result.results`` after the

@@ -20,8 +20,8 @@ from raftfs import limits
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
-from raftfs.client.local import modes
-from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads
+from raftfs.client.local import modes, temporary_files
+from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
@@ -224,6 +224,8 @@ async def save_download_to_path(
 ) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
     mode = download.pinned.mode
+    if download.stop > limits.CLIENT_BLOCK_BYTES:
+        await run_in_thread(temporary_files.free_space_for, local, download.stop)
     with DownloadTargetOpener(local, stored_mode=mode, changed_ns=changed_ns, may_replace=may_replace) as opener:
         target = await asyncio.to_thread(opener.open_target)
         if stat_flags.S_ISLNK(mode or 0) and target.temporary is not None:
@@ -232,15 +234,16 @@ async def save_download_to_path(
                 "not written, because the source is a symbolic link: download its directory, or its target, which "
                 "`raftfs cat` prints",
             )
-        with target.file:
-            await save_download_to_file(download, target.file, on_progress)
-        await run_in_thread(target.finish)
+        with temporary_files.keeping_in_use(target.file.fileno()):
+            with target.file:
+                await save_download_to_file(download, target.file, on_progress)
+            await run_in_thread(target.finish)
 
 
 async def save_download_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
     done = 0
     async for block in _group_chunks(download.chunks()):
-        await asyncio.to_thread(_write_all, file, block)
+        await asyncio.to_thread(write_all, file, block)
         done += sum(map(len, block))
         on_progress(done)
         await wait_for_callbacks()
@@ -259,13 +262,6 @@ async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[byte
             group, length = [], 0
     if group:
         yield group
-
-
-def _write_all(file: IO[bytes], block: Iterable[bytes]) -> None:
-    for piece in block:
-        view = memoryview(piece)
-        while view:  # an unbuffered file may write only a part
-            view = view[file.write(view) or 0 :]
 
 
 async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
@@ -374,7 +370,7 @@ def write_small_files(
         with suppress(OSError), opener:
             target = opener.open_target()
             with target.file:
-                _write_all(target.file, [entry.data or b""])
+                write_all(target.file, [entry.data or b""])
             written.append((entry, target))
     saved: dict[str, int] = {}
     try:

@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
 import sys
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from raftfs.common.disk import fsync, portability
 
@@ -26,6 +27,17 @@ def flush_files(files: Collection[Path]) -> None:
             with suppress(OSError), _opened(path) as descriptor:
                 portability.drop_page_cache(descriptor)
     _flush(files)
+
+
+def flush_stream(stream: IO[bytes]) -> None:
+    """Flush a stream that the caller has opened, to the disk if it is a regular file."""
+    stream.flush()
+    try:
+        descriptor = stream.fileno()
+    except (AttributeError, OSError):
+        return
+    if stat.S_ISREG(os.fstat(descriptor).st_mode):
+        fsync.sync_disposable(descriptor)
 
 
 def flush_directories(directories: Iterable[Path]) -> None:

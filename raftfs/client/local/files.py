@@ -275,6 +275,13 @@ def copy_permissions(new: int, target: Path, old: os.stat_result, stored_mode: i
     portability.set_mode(new, mode)  # last, or the group would get the ACL's permissions
 
 
+def write_all(file: IO[bytes], pieces: Iterable[bytes]) -> None:
+    for piece in pieces:
+        view = memoryview(piece)
+        while view:  # an unbuffered file may write only a part
+            view = view[file.write(view) or 0 :]
+
+
 def open_existing_unbuffered(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
     """Open an existing path unbuffered. Opening a named pipe for writing blocks until it is read. Raises OSError."""
     number = descriptor_for_path(path)

@@ -14,18 +14,9 @@ from raftfs.common.disk.file_attributes import (
     HAS_EXECUTABLE_BIT,
     MODE,
     OWNERSHIP,
-    SYMLINK_TYPE,
     mode_text,
-    parse_mode,
 )
-
-
-def stored_mode(metadata: Mapping[str, str], content_type: str | None = None) -> int | None:
-    """Return the ``st_mode`` of an entry in the store, or None if it has none."""
-    mode = parse_mode(metadata.get(MODE, ""))
-    if content_type == SYMLINK_TYPE and stat.S_IFMT(mode or 0) in (0, stat.S_IFDIR):  # as the mount decides it
-        return stat.S_IFLNK | 0o777
-    return mode
+from raftfs.common.disk.file_attributes import stored_mode as stored_mode
 
 
 def is_restricted(mode: int) -> bool:

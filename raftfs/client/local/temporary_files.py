@@ -6,13 +6,15 @@ import glob
 import os
 import re
 import secrets
+import shutil
 import sys
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import portability
+from raftfs.limits import INLINE_BYTES_MAX
 
 STAGED: Final = ".raftfs-sync-"
 """The name prefix of the staging directories into which ``sync.both`` downloads files."""
@@ -53,6 +55,34 @@ def mark_in_use(file: int) -> None:
 
         with suppress(OSError):  # on a file system without locks, no download is ever considered abandoned
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@contextmanager
+def keeping_in_use(file: int) -> Iterator[None]:
+    """Extend ``mark_in_use`` to the end of the block, even if the file is closed earlier."""
+    duplicate = None if sys.platform == "win32" else os.dup(file)  # Windows cannot rename an open file
+    try:
+        yield
+    finally:
+        if duplicate is not None:
+            os.close(duplicate)
+
+
+def free_space_for(path: Path, size: int) -> None:
+    """If a download does not fit, delete what killed downloads of the same file have left behind."""
+    with suppress(OSError):
+        if shutil.disk_usage(path.parent).free <= size:
+            prefix = f".{path.name[:50]}."
+            remove_abandoned_downloads(one for one in find_abandoned([path.parent]) if one.name.startswith(prefix))
+
+
+def remove_large_leftovers(found: Iterable[Path]) -> None:
+    """Delete results of ``find_abandoned`` at once, because the run may need their space. Small ones may be waiting,
+    unlocked, for the flush of their batch, and delta downloads can be resumed."""
+    for path in found:
+        with suppress(OSError):
+            if path.lstat().st_size > INLINE_BYTES_MAX and not path.name.endswith(".sync.part"):
+                remove_abandoned_downloads([path])
 
 
 def find_abandoned(directories: Iterable[Path]) -> list[Path]:

@@ -394,6 +394,7 @@ class _Upload:
             files, empty, self.report, concurrency, "quorum", handle_error, metadata_for_stat, conditions=conditions
         )
         sent |= await tree_upload.upload_links(self.client, links, "quorum", handle_error, conditions)
+        tree_upload.warn_about_followed_links(self.tree.followed_links, sent)
         return {wanted[path]: size for path, size in sent.items()}
 
 
@@ -548,8 +549,8 @@ async def sync_from_store(
     await target.remove_abandoned_downloads(listed)
     if omissions.errors:  # an extra file may be the only copy of one that was left out
         return plan.summary(sizes, (), [*scan.extra, *displaced.new_names.values()])
-    if scan.extra or displaced.new_names:  # a killed run may have left their successors' names unflushed
-        await run_in_thread(durability.flush_directories, (target.path_of(name).parent for name in stored))
+    # Also if nothing has changed: a killed run may have left names unflushed.
+    await run_in_thread(durability.flush_directories, map(target.path_of, {n.rpartition("/")[0] for n in stored}))
     replaced = (await target.try_each(displaced.new_names, displaced.delete)).keys() & plan.type_conflicts
     removed = await target.try_each(reversed(scan.extra), lambda name: scan.extra[name].remove_if_unchanged())
     return plan.summary(sizes, [*replaced, *(name for name, is_removed in removed.items() if is_removed)])

@@ -142,6 +142,14 @@ def metadata_for_stat(status: os.stat_result) -> dict[str, str]:
     return {MTIME: time_text(status.st_mtime_ns)}
 
 
+def stored_mode(metadata: Mapping[str, str], content_type: str | None = None) -> int | None:
+    """Return the ``st_mode`` of an entry in the store, or None if it has none."""
+    mode = parse_mode(metadata.get(MODE, ""))
+    if content_type == SYMLINK_TYPE and stat.S_IFMT(mode or 0) in (0, stat.S_IFDIR):  # as the mount decides it
+        return stat.S_IFLNK | 0o777
+    return mode
+
+
 def is_executable(metadata: Mapping[str, str]) -> bool:
     """Return True if a local copy of a file with this metadata should be executable."""
     return bool((parse_mode(metadata.get(MODE, "")) or 0) & stat.S_IXUSR)

@@ -5,6 +5,7 @@ Some file systems have no permissions, so a failure to set them is ignored.
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from contextlib import suppress
@@ -36,8 +37,42 @@ def replace_private(path: Path, data: bytes) -> None:
             stream.flush()
             fsync.sync_disposable(stream.fileno())
         temporary.replace(path)
+        _flush_name(path)
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def create_durably(path: Path, data: bytes, mode: int = _MODE) -> None:
+    """Create a file for a new key or token. Raises FileExistsError, or another OSError that leaves no file behind."""
+    path.touch(mode, exist_ok=False)
+    try:
+        fill_durably(path, data)
+    except BaseException:
+        path.unlink()
+        raise
+
+
+def fill_durably(path: Path, data: bytes) -> None:
+    """Write a file that the caller has just created, and must delete after an OSError."""
+    with path.open("r+b") as stream:
+        stream.write(data)
+        stream.flush()
+        fsync.sync_disposable(stream.fileno())
+    _flush_name(path)
+
+
+def _flush_name(path: Path) -> None:
+    try:
+        directory = os.open(path.parent, os.O_RDONLY)
+    except PermissionError:  # always on Windows
+        return
+    try:
+        fsync.sync_disposable(directory)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some file systems cannot flush a directory
+            raise
+    finally:
+        os.close(directory)
 
 
 def remove_world_access(path: Path) -> None:

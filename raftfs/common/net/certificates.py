@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from raftfs.common.disk.private_files import create_durably
 from raftfs.common.net.pem_files import diagnose_pem_files, is_signing_only_ca
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX, CERTIFICATE_SKEW_S
@@ -225,10 +226,9 @@ def _write_certificate_and_key(
 
 def _create_file_exclusively(path: Path, data: bytes, mode: int) -> None:
     try:
-        path.touch(mode, exist_ok=False)
+        create_durably(path, data, mode)
     except FileExistsError:
         raise AlreadyExists(f"{path} already exists and will not be overwritten") from None
-    path.write_bytes(data)
 
 
 def _summarize_certificate(certificate: x509.Certificate) -> Certificate:

@@ -97,8 +97,10 @@ def make_key() -> str:
 def read_or_create_token(path: Path) -> str:
     """Return the token in a file, first creating the file with a new token and mode 0600 if it does not exist. Raises
     OSError, or ConfigError if the file is not text."""
-    with suppress(FileExistsError), open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        file.write(make_token() + "\n")
+    from raftfs.common.disk.private_files import create_durably  # imported late, to keep the start of clients fast
+
+    with suppress(FileExistsError):
+        create_durably(path, f"{make_token()}\n".encode())
     return _read_token_file(path)
 
 

@@ -111,6 +111,7 @@ class LocalTarget:
         await self.try_each(sorted(parents.union(metadata)), create)
         await run_in_thread(durability.flush_directories, changed)
         self._abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(self.path_of, ready))
+        await run_in_thread(temporary_files.remove_large_leftovers, self._abandoned_except(entries))
 
     async def download_links(
         self,
@@ -132,8 +133,10 @@ class LocalTarget:
         await run_in_thread(durability.flush_directories, (self.path_for_stored(path).parent for path in sizes))
 
     async def remove_abandoned_downloads(self, stored: Container[str]) -> None:
-        abandoned = [path for path in self._abandoned if path.relative_to(self.path).as_posix() not in stored]
-        await run_in_thread(temporary_files.remove_abandoned_downloads, abandoned)
+        await run_in_thread(temporary_files.remove_abandoned_downloads, self._abandoned_except(stored))
+
+    def _abandoned_except(self, stored: Container[str]) -> list[Path]:
+        return [path for path in self._abandoned if path.relative_to(self.path).as_posix() not in stored]
 
 
 async def download_tree(

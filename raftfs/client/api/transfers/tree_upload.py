@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+import logging
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
@@ -16,12 +17,16 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError, ScannedLocalTree
 from raftfs.client.api.transfers.links import upload_link
 from raftfs.client.http.encoding import Ack
+from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import is_stored_link
 from raftfs.common import paths
+from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists
 
 if TYPE_CHECKING:
     from raftfs.client.local.filters import ExcludeRules
+
+_log = logging.getLogger(__name__)
 
 
 async def scan_for_upload(
@@ -40,6 +45,16 @@ async def scan_for_upload(
     if not stored_links:
         return tree
     return await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded, stored_links)
+
+
+def warn_about_followed_links(links: Collection[str], sent: Iterable[str]) -> None:
+    """Log the local links whose targets were uploaded in their place. All are given by their paths in the store."""
+    if not links:
+        return
+    written = {one for path in sent for one in (path, *ancestor_paths(path))}
+    if copied := sorted(written.intersection(links)):
+        shown = ", ".join(map(repr, copied[:3])) + ", ..." * (len(copied) > 3)
+        _log.warning("raftfs: followed %s, and stored copies instead: %s", plural(len(copied), "symbolic link"), shown)
 
 
 async def create_directories(client: StoreCalls, directories: Mapping[str, Mapping[str, str]]) -> None:

@@ -320,6 +320,7 @@ class BackupDirectory:
         return blake3(msgspec.json.encode(times)).hexdigest()
 
     def remove_backups(self, names: Iterable[str]) -> None:
+        fsync.sync_directory(self.path / BACKUPS_DIR)  # a killed run may not have flushed the name of their successor
         for name in names:
             (self.path / BACKUPS_DIR / (name + MANIFEST_SUFFIX)).unlink()
         fsync.sync_directory(self.path / BACKUPS_DIR)

@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import IO, BinaryIO, Final, cast
 
 from raftfs import limits
+from raftfs.client.local import durability
+from raftfs.client.local.files import write_all
 from raftfs.copying.backup.archive.store import (
     BACKUPS_DIR,
     LAYOUT,
@@ -79,21 +81,27 @@ class TarWriter:
         """Write the manifest of the backup ``name``, and the end-of-archive blocks."""
         self._write_member(f"{BACKUPS_DIR}/{name}{MANIFEST_SUFFIX}", self.manifest)
         with translate_disk_full_error(self._stream_name):
-            self._stream.write(bytes(2 * _BLOCK_BYTES))
-            self._stream.flush()
+            self._write(bytes(2 * _BLOCK_BYTES))
+            durability.flush_stream(self._stream)  # before the cluster is told that the backup exists
 
     def close(self) -> None:
         self._object_index.close()
         self.manifest.close()
 
+    def _write(self, data: bytes) -> None:
+        if isinstance(self._stream, io.RawIOBase):
+            write_all(self._stream, [data])
+        else:
+            self._stream.write(data)
+
     def _write_member(self, name: str, content: BinaryIO) -> None:
         size = content.seek(0, 2)
         content.seek(0)
         with translate_disk_full_error(self._stream_name):
-            self._stream.write(_encode_header(name, size))
+            self._write(_encode_header(name, size))
             while block := content.read(_COPY_BUFFER_BYTES):
-                self._stream.write(block)
-            self._stream.write(bytes(_padding_bytes(size)))
+                self._write(block)
+            self._write(bytes(_padding_bytes(size)))
 
 
 class TarSource:

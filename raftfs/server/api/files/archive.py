@@ -13,7 +13,7 @@ from typing import Final
 
 from raftfs import errors
 from raftfs.common import paths
-from raftfs.common.disk.file_attributes import modification_ms
+from raftfs.common.disk.file_attributes import modification_ms, stored_mode
 from raftfs.common.http import Request, Response
 from raftfs.common.revisions import StoreRevision
 from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_ENTRIES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
@@ -215,4 +215,7 @@ def _list_recursive_page(
 
 def _zip_entry(stat: Stat, base: str) -> ZipEntry:
     name, modified_s = stat.path[len(base.rstrip("/")) + 1 :], modification_ms(stat.metadata, stat.modified_ms) // 1000
-    return ZipEntry(f"{name}/", 0, modified_s) if stat.is_directory else ZipEntry(name, stat.size, modified_s)
+    mode = stored_mode(stat.metadata, stat.content_type)
+    if stat.is_directory:
+        return ZipEntry(f"{name}/", 0, modified_s, mode)
+    return ZipEntry(name, stat.size, modified_s, mode)

@@ -7,6 +7,7 @@ stream consists of uncompressed blocks, so it costs almost no CPU time.
 
 from __future__ import annotations
 
+import stat
 import struct
 import time
 import zlib
@@ -22,7 +23,7 @@ _BLOCK_BYTES: Final = 0xFFFF  # the longest uncompressed deflate block
 _BLOCK_HEADER: Final = struct.Struct("<BHH")
 _DIRECTORY_PIECE_BYTES: Final = 64 * 1024
 _DOS_TIME_S_MIN, _DOS_TIME_S_MAX = 315_532_800, 4_354_819_198  # 1980 to 2107
-_FILE_MODE, _DIRECTORY_MODE = 0o100644 << 16, 0o040755 << 16 | 0x10  # Unix mode, and the directory flag of Windows
+_DOS_DIRECTORY_FLAG: Final = 0x10
 
 
 class ZipEntry(NamedTuple):
@@ -31,6 +32,7 @@ class ZipEntry(NamedTuple):
     name: str
     size: int
     modified_s: int
+    mode: int | None = None  # its ``st_mode`` in the store
 
 
 class ZipWriter:
@@ -110,7 +112,7 @@ class ZipWriter:
             large, offset = [*large, offset], _ZIP64_SENTINEL
         name, extra = entry.name.encode(), _zip64_field(large) + _timestamp_field(entry)
         version = _VERSION_ZIP64 if large else _VERSION
-        mode = _DIRECTORY_MODE if entry.name.endswith("/") else _FILE_MODE
+        mode = _external_attributes(entry)
         self._records += struct.pack(
             "<4sHHHHIIIIHHHHHII", b"PK\1\2", _UNIX | version, version, _entry_flags(method), method, _dos_time(entry),
             crc, stored_size, size, len(name), len(extra), 0, 0, 0, mode, offset,
@@ -119,6 +121,16 @@ class ZipWriter:
         if len(self._records) >= _DIRECTORY_PIECE_BYTES:
             self._directory.append(zlib.compress(self._records, 1))
             self._records.clear()
+
+
+def _external_attributes(entry: ZipEntry) -> int:
+    """Other users get no write permission, because ``unzip`` ignores the umask."""
+    if entry.name.endswith("/"):
+        mode = 0o755 if entry.mode is None else entry.mode
+        return (stat.S_IFDIR | stat.S_IRWXU | mode & 0o755) << 16 | _DOS_DIRECTORY_FLAG
+    mode = 0o644 if entry.mode is None else entry.mode
+    file_type = stat.S_IFLNK if stat.S_ISLNK(mode) else stat.S_IFREG
+    return (file_type | mode & 0o755) << 16
 
 
 def _deflated_size(size: int) -> int:
