@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import ssl
+import subprocess
 import urllib.request
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -14,12 +16,15 @@ import boto3
 
 from tests.kubernetes.harness import manual
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.conftest import CLIENTS_DIR
 
 PAGE: Final = "docs/operations/off-site-backup.md"
 RESTIC: Final = "Copy the backup directory with restic"
 RCLONE: Final = "Stream to a bucket with rclone"
 BUCKET: Final = "offsite"
 _LOOPBACK: Final = "127.0.0.1"
+_KEY: Final = "offsite"
+_SECRET: Final = "offsite-secret"
 _EXAMPLE_URL: Final = "https://s3.example.org"
 
 
@@ -29,7 +34,7 @@ def example(heading: str, containing: str, bucket_url: str | None = None) -> str
     if _EXAMPLE_URL in block:
         assert bucket_url is not None
         block = block.replace(_EXAMPLE_URL, bucket_url)
-    return block.replace("BUCKET-KEY", servers.KEY).replace("BUCKET-SECRET", servers.SECRET)
+    return block.replace("BUCKET-KEY", _KEY).replace("BUCKET-SECRET", _SECRET)
 
 
 @contextmanager
@@ -45,7 +50,28 @@ def bucket(directory: Path, host: str = _LOOPBACK) -> Iterator[str]:
     with servers.running(minio, directory) as options:
         with closing(boto3.client("s3", **options)) as s3:
             s3.create_bucket(Bucket=BUCKET)
+        _create_key(directory, options["endpoint_url"])
         yield options["endpoint_url"].replace(_LOOPBACK, host)
+
+
+def _create_key(directory: Path, url: str) -> None:
+    """The recipes' key has only the permissions that the page names."""
+    statement = {
+        "Effect": "Allow",
+        "Action": ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject"],
+        "Resource": [f"arn:aws:s3:::{BUCKET}", f"arn:aws:s3:::{BUCKET}/*"],
+    }
+    policy = directory / "policy.json"
+    policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    environment = {
+        "HOME": str(directory),
+        "PATH": os.environ["PATH"],
+        "MC_UPDATE": "off",
+        "MC_HOST_minio": url.replace("://", f"://{servers.KEY}:{servers.SECRET}@"),
+    }
+    command = [CLIENTS_DIR / "mc/bin/mc", "admin", "user", "svcacct", "add", "minio", servers.KEY]
+    options = ["--access-key", _KEY, "--secret-key", _SECRET, "--policy", policy]
+    subprocess.run([*command, *options], env=environment, stdout=subprocess.DEVNULL, check=True)
 
 
 def reported_revision(cluster_url: str, admin_token: str, tls: ssl.SSLContext | None = None) -> int:

@@ -156,6 +156,36 @@ def test_restic_copies_the_backup_directory(tmp_path: Path, bucket_url: str) -> 
     check_restore(tmp_path, off_site.RESTIC, bucket_url, site)
 
 
+def test_restic_step_survives_a_new_host_name_and_fails_on_corruption(tmp_path: Path, bucket_url: str) -> None:
+    own_host_name = ("unshare", "--map-root-user", "--uts")
+    if programs.attempt(tmp_path, {}, *own_host_name, "true").returncode:
+        skip_unsupported("a UTS namespace")
+    exports = off_site.example(off_site.RESTIC, "BUCKET-KEY", bucket_url).replace("/restic", "/corrupt")
+    step = off_site.example(off_site.RESTIC, "restic forget")
+    (tmp_path / "nightly").mkdir()
+    (tmp_path / "nightly/raftfs-backups.json").write_bytes(LARGE)
+
+    def run_on(name: str, script: str) -> subprocess.CompletedProcess[str]:
+        script = f"hostname {name}\n{exports}{script}"
+        return programs.attempt(tmp_path, {"BACKUP_DIR": "nightly"}, *own_host_name, "sh", "-ec", script)
+
+    first = run_on("job-1", f"restic init\n{step}")
+    assert first.returncode == 0, first.stderr
+    s3 = MINIO_KEY.client(bucket_url)
+    packs = s3.list_objects_v2(Bucket=off_site.BUCKET, Prefix="corrupt/data/")["Contents"]
+    key = max(packs, key=lambda pack: pack["Size"])["Key"]
+    data = bytearray(s3.get_object(Bucket=off_site.BUCKET, Key=key)["Body"].read())
+    data[1000] ^= 1
+    s3.put_object(Bucket=off_site.BUCKET, Key=key, Body=bytes(data))
+
+    second = run_on("job-2", step)
+    assert "1 unmodified" in second.stdout
+    assert second.returncode != 0
+    assert "repository contains errors" in second.stderr
+    listed = json.loads(run_on("job-3", "restic snapshots --json").stdout)
+    assert [snapshot.get("tags") for snapshot in listed] == [["complete"], None]
+
+
 def test_rclone_streams_without_a_staging_disk(tmp_path: Path, bucket_url: str) -> None:
     require_mounts()
     no_large_files = f"ulimit -f {len(LARGE) // 2 // 1024}\n"
@@ -176,6 +206,7 @@ def test_rclone_streams_without_a_staging_disk(tmp_path: Path, bucket_url: str) 
         # The stream is complete, but the bucket becomes unreachable before the backup is in its place.
         outage = 'rclone() { [ "$1" != moveto ] && command rclone "$@"; }\n'
         assert host.attempt(outage + job).returncode != 0
+        assert "AccessDenied" in host.attempt("unset RCLONE_CONFIG_BUCKET_NO_CHECK_BUCKET\n" + job).stderr
         assert site.reported_revision() == reported
 
         host.run(job)
