@@ -82,6 +82,10 @@ class Command:
         output = Path(self._launch.output).read_text(errors="replace")
         return Result(status, output, Path(self._launch.trace).read_text().splitlines())
 
+    def output(self) -> str:
+        """Return what the command has printed so far."""
+        return Path(self._launch.output).read_text(errors="replace")
+
     def send_signal(self, number: int) -> None:
         if self.is_running:
             with suppress(ProcessLookupError):
