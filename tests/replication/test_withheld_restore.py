@@ -116,7 +116,7 @@ async def test_a_restore_that_cannot_finish_fails_and_is_continued(sites):
     await assert_restored(target, expected)
 
 
-async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites):
+async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites, caplog):
     source, target = sites
     await source.create_bucket("docs", versioning="Enabled")
     await write_keys(source, "/docs")
@@ -127,8 +127,58 @@ async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites):
     await promote(target)
     await restore_withheld(target, "/docs")
     await assert_restored(target, expected)
+    assert "created again" not in caplog.text
     with pytest.raises(errors.NotFound, match="/dcos does not exist"):
         await restore_withheld(target, "/dcos")
+
+
+async def test_a_recreated_bucket_never_hides_what_is_reported_as_restored(sites, caplog):
+    source, target = sites
+    for name in ("before", "after"):
+        await source.create_bucket(name, versioning="Enabled")
+        await write_keys(source, f"/{name}")
+    await catch_up(sites)
+    expected = await describe(source)
+    await wipe(source, "/before")
+    await wipe(source, "/after")
+    await source.buckets.delete("before", force=True)
+    await catch_up(sites)
+    await promote(target)
+
+    await target.create_bucket("before")
+    withheld = (await read_status(target)).withheld
+    with pytest.raises(errors.Conflict, match="raftfs bucket set before --versioning"):
+        await restore_withheld(target, "/before")
+    assert (await read_status(target)).withheld == withheld
+    await target.set_bucket("before", versioning="Enabled")
+    caplog.clear()
+    assert await restore_withheld(target, "/before")
+    assert "bucket policy, lifecycle rules and quota" in caplog.text
+
+    await target.buckets.delete("after", force=True)
+    await target.create_bucket("after", versioning="Enabled")
+    for _ in range(2):
+        with pytest.raises(errors.Conflict, match="rename it back"):
+            await restore_withheld(target, "/after")
+    await target.rename("/after", "/elsewhere")
+    await target.rename("/elsewhere", "/after")
+    assert await restore_withheld(target, "/after")
+    await assert_restored(target, expected)
+
+
+async def test_files_of_a_recreated_bucket_that_are_only_in_the_trash_are_reported(sites):
+    source, target = sites
+    await source.create_bucket("docs", versioning="Enabled")
+    await source.write("/docs/plan", b"plan")
+    await catch_up(sites)
+    await source.buckets.delete("docs", force=True)
+    await catch_up(sites)
+    await promote(target)
+    await target.create_bucket("docs")
+    with pytest.raises(errors.Conflict, match="trash restore /docs /docs-old --revision=") as raised:
+        await restore_withheld(target, "/docs")
+    await target.trash.restore("/docs", "/docs-old", revision=int(raised.value.detail.rpartition("=")[2].strip("`")))
+    assert await target.read("/docs-old/plan") == b"plan"
 
 
 @pytest.mark.deep

@@ -561,6 +561,11 @@ class _SourceAndStandby:
         count = sum([await release(self.target, path) for path in paths])
         action = "restored" if restore else "erased"
         output.result({action: count}, f"{action} {plural(count, 'withheld version')}")
+        if restore and not count and not output.is_json_mode():
+            output.say(
+                "only permanent deletions are withheld. To undo ordinary ones, such as those of `mc rm -r`, use "
+                "`raftfs trash restore PATH`, or `raftfs snapshot restore PATH --at TIME` for a whole bucket"
+            )
 
     async def _show_status(self) -> None:
         from raftfs.copying.replication import measure_lag, read_status

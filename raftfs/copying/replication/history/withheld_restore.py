@@ -7,6 +7,7 @@ release cannot be repeated, so a journal file describes the paths in progress un
 from __future__ import annotations
 
 import logging
+import shlex
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 from typing import Final
@@ -15,6 +16,8 @@ from pydantic import BaseModel, Field, ValidationError
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.api.buckets import HistoryPolicies
+from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.client.http.request import Request
 from raftfs.common import buckets, paths
@@ -47,6 +50,7 @@ from raftfs.errors import (
     Pruned,
     UpgradeUnfinished,
 )
+from raftfs.models import Version
 from raftfs.models.replication import WithheldEntry, WithheldPage
 from raftfs.models.transactions import AmendVersionOperation, ImportMarkerOperation, ImportRemovalOperation
 
@@ -73,7 +77,8 @@ async def restore_withheld(target: AsyncClient, path: StorePath = "/") -> int:
     The newest version of each file becomes current, and a deleted bucket is restored. Repeat an interrupted call.
 
     Raises InvalidRequest if the path is still replicated, because the replicator would withhold them again. Raises
-    Conflict if some files could not be restored completely, and NotFound if their bucket cannot be restored.
+    Conflict if some files could not be restored completely or their bucket was created again without versioning, and
+    NotFound if their bucket cannot be restored.
     """
     marker = (await read_status(target)).marker
     top = paths.normalize(path)
@@ -89,11 +94,16 @@ class _Restore:
         self._journal = _Journal()
         self._journal_revision: FileRevision | None = None
         self._buckets = set[str]()  # that are known to exist
+        self._predecessors = dict[str, list[Version]]()  # the deleted buckets of each name, newest first
+        self._versioned = set[str]()  # buckets
         self._failures = dict[str, str]()  # the reason for each path
         self._count = 0
 
     async def run(self, top: str) -> int:
         await self._load_journal()
+        await self._prepare_buckets(
+            {path: entries for path, (entries, _) in self._journal.released.items() if paths.is_inside(path, top)}
+        )
         async with aclosing(_iter_groups(self._client, top)) as groups:
             async for group in groups:
                 await self._release(group)
@@ -114,6 +124,8 @@ class _Restore:
             await self._restore_bucket(bucket)
         if top != paths.ROOT:  # a bucket that was deleted with its contents has no withheld versions
             await self._restore_bucket(f"/{paths.components(top)[0]}")
+        if buckets.is_bucket_path(top):
+            await self._report_files_in_trash(top)
         return self._count
 
     async def _load_journal(self) -> None:
@@ -157,11 +169,61 @@ class _Restore:
                     "versioning, and repeat the command"
                 ) from None
             log.warning("restored %s: set its bucket policy, lifecycle rules and quota again, if it had any", bucket)
+        self._predecessors[bucket] = await _find_predecessors(client, bucket)
+        if self._predecessors[bucket]:
+            log.warning(
+                "%s was deleted and created again: set its settings, bucket policy, lifecycle rules and quota again, "
+                "if it had any",
+                bucket,
+            )
         if bucket in self._journal.buckets:
             await self._drop_markers_of_deletion(bucket, self._journal.buckets[bucket])
             del self._journal.buckets[bucket]
             await self._save_journal()
         self._buckets.add(bucket)
+
+    async def _prepare_buckets(self, group: dict[str, list[WithheldEntry]]) -> None:
+        """Make sure that the buckets exist and can show these entries, because a release cannot be undone."""
+        by_bucket = dict[str, list[WithheldEntry]]()
+        for path, entries in group.items():
+            if bucket := buckets.bucket_of(path):
+                by_bucket.setdefault(bucket, []).extend(entries)
+        for bucket, entries in sorted(by_bucket.items()):
+            await self._restore_bucket(bucket)
+            if bucket in self._buckets and bucket not in self._versioned:
+                await self._require_versioning_if_lost(bucket, entries)
+
+    async def _require_versioning_if_lost(self, bucket: str, entries: list[WithheldEntry]) -> None:
+        current = await self._client.stat(bucket)
+        if buckets.VERSIONING_KEY in current.metadata:
+            self._versioned.add(bucket)
+            return
+        oldest = min(entries, key=lambda entry: entry.position)
+        if predecessors := [one for one in self._predecessors[bucket] if (one.until or 0) >= oldest.position]:
+            is_lost = any(buckets.VERSIONING_KEY in one.metadata for one in predecessors)
+        else:  # withheld versions can outlast the history of their bucket
+            policies = await HistoryPolicies(self._client).list()
+            has_policy = any(paths.is_inside(oldest.path, one.path) for one in policies)
+            is_lost = oldest.modified_ms < current.created_ms and not has_policy
+        if is_lost:
+            command = shlex.join(["raftfs", "bucket", "set", bucket[1:], "--versioning"])
+            raise Conflict(
+                f"{bucket} was created again without versioning, so nobody could read its versions. They stay "
+                f"withheld: run `{command}` on this cluster, and repeat the command"
+            )
+
+    async def _report_files_in_trash(self, bucket: str) -> None:
+        """A bucket that was deleted with its contents is not merged into a new one, which may be someone else's."""
+        for former in self._predecessors.get(bucket, []):
+            if missing := await _find_missing_file(self._client, bucket, former):
+                command = shlex.join(["raftfs", "trash", "restore", bucket, f"{bucket}-old", f"--revision={former.at}"])
+                problem = (
+                    f"{bucket} was deleted with files that the new bucket of this name lacks, such as {missing}. "
+                    f"They are not withheld, but in the trash: get them with `{command}`"
+                )
+                if not self._count:
+                    raise Conflict(problem)
+                log.warning("%s", problem)
 
     async def _drop_markers_of_deletion(self, bucket: str, revision: int) -> None:
         """The deletion of a bucket leaves a marker for each file that it still had."""
@@ -171,8 +233,7 @@ class _Restore:
                     await self._apply(history.path, Drop(markers))
 
     async def _release(self, group: dict[str, list[WithheldEntry]]) -> None:
-        for bucket in sorted(filter(None, {buckets.bucket_of(path) for path in group})):
-            await self._restore_bucket(bucket)
+        await self._prepare_buckets(group)
         histories = await read_histories(self._client, list(group))
         for path, entries in group.items():
             known = ReleasedPath(*self._journal.released.get(path, ([], [])))
@@ -209,7 +270,18 @@ class _Restore:
             self._fail(path, "its history keeps changing")
 
     def _finish(self, history: KeyHistory) -> None:
-        released = ReleasedPath(*self._journal.released.pop(history.path))
+        released = ReleasedPath(*self._journal.released[history.path])
+        bucket = buckets.bucket_of(history.path)
+        wanted = {one.version_id for one in released.withheld if not one.is_marker} - {""}
+        listed = {one.record.version_id for one in history.versions}
+        if bucket in self._versioned and wanted and not wanted & listed and not released.count_restored(history):
+            self._fail(
+                history.path,
+                f"{bucket} does not list its versions. A bucket that was deleted and created again after the promotion "
+                "hides them until you rename it and rename it back with `raftfs mv`",
+            )
+            return
+        del self._journal.released[history.path]
         self._count += released.count_restored(history)
 
     def _fail(self, path: str, reason: str) -> None:
@@ -247,6 +319,29 @@ class _Restore:
                 txn._add_operation(ImportMarkerOperation, path=path, position=position, created_ms=TEMPORARY_MARKER_MS)
                 marker = (await client.commit(txn)).results[-1]
                 await client.history.delete(path, marker.revision)
+
+
+async def _find_predecessors(client: AsyncClient, bucket: str) -> list[Version]:
+    """Return the last state of each other directory that the history has at this path, newest first."""
+    current = await client.stat(bucket)
+    found = []
+    before = None
+    while True:
+        page = await client.history.list(bucket, before=before)
+        found += [one for one in page.versions if one.type == "directory" and one.removed]
+        if page.next is None:
+            return [one for one in found if one.created_ms != current.created_ms]
+        before = page.next
+
+
+async def _find_missing_file(client: AsyncClient, bucket: str, former: Version) -> str | None:
+    """Return a file that a former bucket had at its end, and that does not exist now."""
+    with suppress(Pruned):
+        async for page in iter_pages(client, bucket, recursive=True, revision=former.at):
+            for entry in page.entries:
+                if entry.type == "file" and not await client.exists(entry.path):
+                    return entry.path
+    return None
 
 
 async def _iter_groups(client: AsyncClient, top: str) -> AsyncGenerator[dict[str, list[WithheldEntry]], None]:
