@@ -230,12 +230,19 @@ def _print_two_way_notes(done: BothSummary, *, quiet: bool) -> None:
         )
     if done.late:
         output.say(f"modified during the sync; run the command again to sync: {_join_first_names(done.late)}")
+    if done.kept:
+        output.say(
+            f"not deleted or replaced until all new files are synced or excluded: {_join_first_names(done.kept)}"
+        )
     if done.trash and not quiet:
         output.say(f"replaced and deleted files are in the trash: {_join_first_names(done.trash)}")
 
 
 def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
     send, fetch, remove = ("send", "fetch", "remove") if would else ("sent", "fetched", "removed")
+    move = "would move" if would else "moved"
+    sent = sorted(set(done.sent).difference(done.moved_there.values()))
+    fetched = sorted(set(done.fetched).difference(done.moved_here.values()))
     return [
         *(
             f"{name} has changed on both sides: the local version is kept as {new}"
@@ -245,10 +252,12 @@ def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
             f"{name} differs on both sides: the store's version is kept as {new}"
             for name, new in done.renamed_there.items()
         ),
-        *(f"{would}{send} {name}" for name in done.sent),
-        *(f"{would}{fetch} {name}" for name in done.fetched),
-        *(f"{would}{remove} {name} on this machine" for name in done.removed_here),
-        *(f"{would}{remove} {name} in the store" for name in done.removed_there),
+        *(f"{move} {name} to {new} on this machine" for name, new in done.moved_here.items()),
+        *(f"{move} {name} to {new} in the store" for name, new in done.moved_there.items()),
+        *(f"{would}{send} {name}" for name in sent),
+        *(f"{would}{fetch} {name}" for name in fetched),
+        *(f"{would}{remove} {name} on this machine" for name in done.removed_here if name not in done.moved_here),
+        *(f"{would}{remove} {name} in the store" for name in done.removed_there if name not in done.moved_there),
     ]
 
 

@@ -123,7 +123,7 @@ class BothSummary:
     unchanged: int = 0
     """The number of files that were identical on both sides."""
     size: int = 0
-    """The size in bytes of the files in ``sent`` and ``fetched``."""
+    """The size in bytes of the files in ``sent`` and ``fetched``, except those that were only renamed."""
     renamed_there: dict[str, str] = field(default_factory=dict)
     """Conflicts in which the store's version was renamed, each with its new name."""
     behind_links: list[str] = field(default_factory=list)
@@ -132,6 +132,13 @@ class BothSummary:
     """True if the store was rolled back or replaced since the last sync, so that both sides were merged."""
     trash: list[str] = field(default_factory=list, compare=False)
     """The local trash directories that hold the files which this sync replaced or deleted."""
+    moved_here: dict[str, str] = field(default_factory=dict)
+    """Local files that were renamed instead of downloaded, each with its new name. That name is also in ``fetched``,
+    and the old one in ``removed_here`` if it no longer exists."""
+    moved_there: dict[str, str] = field(default_factory=dict)
+    """The same for files in the store, with ``sent`` and ``removed_there``."""
+    kept: list[str] = field(default_factory=list)
+    """Paths that were not deleted or replaced yet, because a file that may be their new name was not transferred."""
 
 
 MetadataFromStat: TypeAlias = Callable[[os.stat_result], dict[str, str]]

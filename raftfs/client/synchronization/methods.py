@@ -168,8 +168,9 @@ class Sync(Namespace[C]):
         The state after each sync is saved on this machine, so modifications and deletions propagate in both directions.
         If a file was modified on both sides, both versions are kept and the local one is renamed. A file that was
         modified on one side and deleted on the other is restored. The first sync never deletes or overwrites anything,
-        nor does the first sync after the store was rolled back. Symbolic links are followed for reading, but nothing is
-        written or deleted through them.
+        nor does the first sync after the store was rolled back. Renames are repeated as renames, and deletions come
+        last. Symbolic links in the store are synced as links. Other local links are followed for reading, but nothing
+        is written or deleted through them. If the store rejects a file, that error is raised after all other files.
 
         - ``max_delete``: abort if more than this percentage of the files on one side would be deleted. None means 50,
           with an allowance of a few files for small directories. 100 also disables the check for unmounted disks.

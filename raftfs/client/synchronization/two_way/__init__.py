@@ -2,9 +2,11 @@
 
 A local ``record`` lists the files as of the last run, which shows which side has changed or deleted a file.
 ``rollback`` validates the record against the store's history, ``plan`` compares both sides with it, ``guards`` rejects
-plans that look accidental, and ``trash`` retains replaced and deleted local files. Start reading at ``run``.
+plans that look accidental, and ``trash`` retains replaced and deleted local files. ``moves`` recognizes renames, and
+``side`` orders the changes that ``local_side`` and ``remote_side`` make. Start reading at ``run``.
 
-Must never happen: a file that changed after the comparison is replaced or deleted, or a write follows a symbolic link.
+Must never happen: a file that changed after the comparison is replaced or deleted, a write follows a symbolic link, or
+the record describes a local file that a power cut could still take.
 """
 
 from raftfs.client.local.temporary_files import STAGED

@@ -7,7 +7,7 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -16,10 +16,11 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client.api import transfer
-from raftfs.client.local import symlinks
+from raftfs.client.local import durability, symlinks
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
-from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity
+from raftfs.client.local.stored_links import read_link
+from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, LINK_MARK, SyncedFile, VolumeIdentity
 from raftfs.common import paths
 from raftfs.common.disk.mounts import read_mounts
 
@@ -39,34 +40,50 @@ class LocalSyncTree:
         self.vanished: set[str] = set()  # files that were listed, but were gone when they were opened
         self.links: dict[str, str] = {}  # maps directories at or below a symbolic link to the first such link
         self.volumes: dict[str, VolumeIdentity] = {}
+        self.stored_links: set[str] = set()  # the files that are symbolic links, and are synced as links
+        self.restricted_directories: dict[str, dict[str, str]] = {}  # their metadata, by path in the store
+        # What a power cut could still undo. No record may be saved before these are flushed.
+        self.unflushed_files: set[str] = set()
+        self.unflushed_dirs: set[Path] = set()
 
     async def scan(
-        self, top: str, excluded: ExcludeRules, known: Mapping[str, SyncedFile], concurrency: int,
+        self,
+        top: str,
+        excluded: ExcludeRules,
+        known: Mapping[str, SyncedFile],
+        links_in_store: set[str],
+        concurrency: int,
         on_error: transfer.OnError,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """List the directory tree, and hash the files that may differ from their ``known`` state."""
         try:
             self.path.stat()  # ``exists`` would report an unreadable directory as missing, and thus as empty
         except FileNotFoundError:
             return
-        tree = await asyncio.to_thread(transfer.scan_local_tree, self.path, top, excluded)
+        tree = await asyncio.to_thread(self._list, top, excluded, known, links_in_store)
         for path, error in tree.rejected:
             on_error(path, error)
             self.unreadable.add(path.relative_to(self.path).as_posix())
-        self.sizes = {paths.relative_to(name, top): size for _, name, size in tree.files}
+        self.sizes = {paths.relative_to(name, top): size for _, name, size in (*tree.files, *tree.links)}
+        self.stored_links = {paths.relative_to(name, top) for _, name, _ in tree.links}
+        self.restricted_directories = tree.restricted_directories
         empty = [paths.relative_to(name, top) for name in tree.empty_directories]
         self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in ancestor_paths(name)}
         self.directories.update(empty)
         await asyncio.to_thread(self._scan_symlinks_and_volumes)
 
         async def digest(name: str) -> None:
-            fingerprint, before = file_fingerprint(self.path / name), known.get(name)
+            fingerprint = self.current_fingerprint(name)
+            before = known.get(name)
+            if not fingerprint:
+                self.vanished.add(name)
+                return
             self.fingerprints[name] = fingerprint
             if before is not None and before.content_id and before.fingerprint == fingerprint != ():
                 self.content_ids[name] = before.content_id
                 return
             try:
-                self.content_ids[name] = await asyncio.to_thread(compute_content_id, self.path / name)
+                self.content_ids[name] = await asyncio.to_thread(self._compute_content_id, name)
             except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
                 self.vanished.add(name)
             except OSError as error:
@@ -75,6 +92,46 @@ class LocalSyncTree:
 
         await transfer.for_each(self.sizes, digest, concurrency)
         self.unreadable |= self.vanished
+        for name, content in self.content_ids.items():
+            if name not in known or known[name].content_id != content:
+                self.unflushed_files.add(name)
+
+    def _list(
+        self, top: str, excluded: ExcludeRules, known: Mapping[str, SyncedFile], links_in_store: set[str]
+    ) -> transfer.ScannedLocalTree:
+        """List the tree. A link that was synced as a link is not followed, even if the user has made or renamed it."""
+        known_links = {name: one.content_id for name, one in known.items() if one.content_id.endswith(LINK_MARK)}
+        links = links_in_store | {paths.join(top, name) for name in known_links}
+        tree = transfer.scan_local_tree(self.path, top, excluded, links)
+        gone = {content for name, content in known_links.items() if not os.path.islink(self.path / name)}
+        renamed = set()
+        for path in tree.followed_links:
+            name = paths.relative_to(path, top)
+            if name not in known and link_content_id(read_link(self.path / name) or b"") in gone:
+                renamed.add(path)
+        return transfer.scan_local_tree(self.path, top, excluded, links | renamed) if renamed else tree
+
+    def _compute_content_id(self, name: str) -> str:
+        if name in self.stored_links:
+            return link_content_id(os.fsencode(os.readlink(self.path / name)))
+        return compute_content_id(self.path / name)
+
+    def flush_changes(self) -> None:
+        """Make the changes of the user and of this run durable. Blocks. Raises OSError."""
+        _flush_existing([self.path / name for name in self.unflushed_files - self.stored_links])
+        self.unflushed_dirs.update((self.path / name).parent for name in self.unflushed_files)
+        durability.flush_directories(self.unflushed_dirs)
+        self.unflushed_files.clear()
+        self.unflushed_dirs.clear()
+
+    def current_fingerprint(self, name: str) -> tuple[int, ...]:
+        return file_fingerprint(self.path / name, follow_symlinks=name not in self.stored_links)
+
+    def mode(self, name: str) -> int:
+        return self.fingerprints[name][2]
+
+    def mtime_ns(self, name: str) -> int:
+        return self.fingerprints[name][3]
 
     def _scan_symlinks_and_volumes(self) -> None:
         self.links = symlinks.map_paths_to_first_symlink(self.path, self.directories)
@@ -92,7 +149,7 @@ class LocalSyncTree:
         """Return True if a file has not changed since the comparison, or is still missing."""
         if name not in self.sizes:
             return not os.path.lexists(self.path / name)
-        return file_fingerprint(self.path / name) == self.fingerprints[name]
+        return self.current_fingerprint(name) == self.fingerprints[name]
 
     def link_ancestor(self, name: str) -> str | None:
         return self.links.get(name.rpartition("/")[0])
@@ -106,8 +163,35 @@ class LocalSyncTree:
         return next((above for above in ancestor_paths(name) if above in self.volumes), "")
 
     def record_rename(self, name: str, new: str) -> None:
-        self.sizes[new], self.content_ids[new] = self.sizes.pop(name), self.content_ids.pop(name)
-        self.fingerprints[new] = file_fingerprint(self.path / new)
+        self.sizes[new] = self.sizes[name]
+        self.content_ids[new] = self.content_ids[name]
+        if name in self.stored_links:
+            self.stored_links.add(new)
+        # A rename changes only the ctime. Any other difference is a write, which later checks must notice.
+        self.fingerprints[new] = self.fingerprints[name][:-1] + self.current_fingerprint(new)[-1:]
+        self.forget_file(name)
+
+    def forget_file(self, name: str) -> None:
+        del self.sizes[name]
+        self.stored_links.discard(name)
+
+    def forget_directory(self, name: str) -> None:
+        """Forget an empty directory, or a link to a directory together with everything below it."""
+        self.directories.remove(name)
+        if name in self.links:
+            for file in [file for file in self.sizes if self.link_ancestor(file) == name]:
+                self.forget_file(file)
+            self.directories -= {below for below, link in self.links.items() if link == name}
+            self.links = {below: link for below, link in self.links.items() if link != name}
+
+
+def _flush_existing(files: Collection[Path]) -> None:
+    try:
+        durability.flush_files(files)
+    except (FileNotFoundError, NotADirectoryError):
+        for path in files:
+            with suppress(FileNotFoundError, NotADirectoryError):
+                durability.flush_files([path])
 
 
 def identify_volume(path: Path, mount_points: frozenset[str] = frozenset()) -> VolumeIdentity:
@@ -130,10 +214,10 @@ def _mount_points_and_basenames() -> frozenset[str]:
     return frozenset(found)
 
 
-def file_fingerprint(path: Path) -> tuple[int, ...]:
+def file_fingerprint(path: Path, *, follow_symlinks: bool = True) -> tuple[int, ...]:
     """Return the ``stat`` fields that reveal a change to a file, or an empty tuple if the file is missing."""
     try:
-        found = path.stat()
+        found = path.stat(follow_symlinks=follow_symlinks)
     except OSError:
         return ()
     return found.st_ino, found.st_size, found.st_mode, found.st_mtime_ns, found.st_ctime_ns
@@ -151,4 +235,8 @@ def compute_content_id(path: Path) -> str:
         is_executable = os.fstat(file.fileno()).st_mode & stat.S_IXUSR
         while block := file.read(limits.CLIENT_BLOCK_BYTES):
             hashed.update(block)
-    return hashed.hexdigest() + ("x" if is_executable else "")
+    return hashed.hexdigest() + (EXECUTABLE_MARK if is_executable else "")
+
+
+def link_content_id(target: bytes) -> str:
+    return blake3(target).hexdigest() + LINK_MARK

@@ -17,8 +17,9 @@ from raftfs.client.synchronization.deletion_limit import (
 from raftfs.client.synchronization.local_sync import RemoteEntries
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
-from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity, whole_file_digest
+from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity, digest_of, whole_file_digest
 from raftfs.errors import InvalidRequest
+from raftfs.limits import SYNC_EXEMPT_DELETIONS_MAX
 
 _RECOVERY_HINT: Final = (
     f"If the files were deleted on purpose, {OVERRIDE_HINT}. To copy them back from the other side instead, run it "
@@ -51,8 +52,8 @@ def check_disks_are_mounted(
 
 
 def check_deletion_limit(plan: TwoWaySyncPlan, top: str, max_delete: float | None) -> None:
-    """Raise InvalidRequest if a plan deletes too many files on one side. Renamed files do not count; they are
-    recognized by a counterpart with the same digest, or with the same size if they consist of several chunks."""
+    """Raise InvalidRequest if a plan deletes or empties too many files on one side. Renamed files do not count; they
+    are recognized by a counterpart with the same digest, or with the same size if they consist of several chunks."""
     tree = plan.local
     known = without_junk_files(name for name in plan.record.files if name in tree.sizes or name in plan.remote_files)
     if plan.remove_local & known and _looks_emptied(without_junk_files(plan.remote_files), known):
@@ -60,7 +61,7 @@ def check_deletion_limit(plan: TwoWaySyncPlan, top: str, max_delete: float | Non
     remote = {name: whole_file_digest(entry) or entry.size for name, entry in plan.remote_files.items()}
     large = {mark for mark in remote.values() if isinstance(mark, int)}
     local = {
-        name: tree.sizes[name] if tree.sizes[name] in large else content.removesuffix("x")
+        name: tree.sizes[name] if tree.sizes[name] in large else digest_of(content)
         for name, content in tree.content_ids.items()
     }
     for location, removed, marks, others in (
@@ -70,6 +71,12 @@ def check_deletion_limit(plan: TwoWaySyncPlan, top: str, max_delete: float | Non
         lost = Counter(marks[name] for name in removed) - Counter(others.values())
         if reason := describe_excess_deletions(lost.total(), len(known), max_delete, location):
             raise _guard_error(reason)
+    emptied = Counter(remote[name] for name in plan.emptied & known) - Counter(local.values())
+    is_many = emptied.total() > SYNC_EXEMPT_DELETIONS_MAX
+    if is_many and describe_excess_deletions(emptied.total(), len(known), max_delete, top):
+        raise _guard_error(
+            f"{emptied.total()} of {len(known)} files in {tree.path} have become empty, as they can after a crash"
+        )
 
 
 def _looks_emptied(present: set[str], known: Collection[str]) -> bool:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from blake3 import blake3
 
+from raftfs.client.local import durability
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Bookmark
 
@@ -16,6 +17,18 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 _EMPTY_FILE_DIGEST: Final = blake3().hexdigest()
+
+# A content ID is a hexadecimal digest, followed by at most one of these marks.
+EXECUTABLE_MARK: Final = "x"
+LINK_MARK: Final = "l"
+
+
+def without_executable_mark(content_id: str) -> str:
+    return content_id.removesuffix(EXECUTABLE_MARK)
+
+
+def digest_of(content_id: str) -> str:
+    return without_executable_mark(content_id).removesuffix(LINK_MARK)
 
 
 class SyncedFile(msgspec.Struct, array_like=True, frozen=True):
@@ -27,7 +40,7 @@ class SyncedFile(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def digest(self) -> str:
-        return self.content_id.removesuffix("x")
+        return digest_of(self.content_id)
 
 
 class VolumeIdentity(msgspec.Struct, array_like=True, frozen=True):
@@ -47,12 +60,12 @@ class SyncRecord(msgspec.Struct):
     revision: StoreRevision = StoreRevision(0)
     timeline: str | None = None
     volumes: dict[str, VolumeIdentity] = {}
-    pending: set[str] = set()  # uploads and deletions that a run started, but may not have recorded as done
+    pending: set[str] = set()  # changes to the store that a run has started, but not confirmed
     is_merging: bool = False  # the store has diverged, and no run has finished since
 
     @classmethod
     def load(cls, path: Path) -> SyncRecord:
-        with suppress(FileNotFoundError, msgspec.DecodeError):  # a power cut can leave the file empty
+        with suppress(FileNotFoundError, msgspec.DecodeError):  # up to 0.4.0, a power cut could empty the file
             return msgspec.msgpack.decode(path.read_bytes(), type=cls)
         return cls()
 
@@ -60,10 +73,12 @@ class SyncRecord(msgspec.Struct):
         new = path.with_suffix(".new")
         try:
             new.write_bytes(msgspec.msgpack.encode(self))
+            durability.flush_files([new])
         except OSError as error:
             error.filename = str(new)  # the error of a failed write names no file
             raise
         new.replace(path)
+        durability.flush_directories([path.parent])
 
     @property
     def bookmark(self) -> Bookmark:

@@ -51,20 +51,26 @@ class SyncRecordValidator:
         record.set_bookmark(now)
         return stored
 
-    async def verify_and_record_run(self, record: SyncRecord, created: set[str]) -> None:
-        """After a sync run, move the record's bookmark past the run's changes and add the remote directories that it
-        ``created``. Raises Diverged if the store has lost those changes or the state that the run was based on."""
+    async def verify_and_record_run(self, record: SyncRecord, created: set[str], moved: set[str]) -> None:
+        """After a sync run, move the record's bookmark past the run's changes, and confirm the directories that it
+        ``created`` in the store and the files that it ``moved`` there. Raises Diverged if the store has lost its
+        uploads or the state that the run was based on."""
         before = record.bookmark
         now = await History(self._client).bookmark(before)
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
-        if now.timeline is not None and now.timeline == before.timeline and now.revision >= max(sent, default=0):
+        is_same_timeline = now.timeline is not None and now.timeline == before.timeline
+        if is_same_timeline and not moved and now.revision >= max(sent, default=0):
             record.set_bookmark(now)
-        elif sent or created or now.timeline is not None:
+        elif sent or created or moved or now.timeline is not None:
             was_merging, record.is_merging = record.is_merging, False
-            created = created & (await self.list_and_validate(record)).keys()
+            stored = await self.list_and_validate(record)
+            created = created & stored.keys()
             if record.is_merging:
                 raise Diverged.at(max(sent, default=before.revision), now.revision)
             record.is_merging = was_merging
+            for name in moved & stored.keys() & record.files.keys():
+                if stored[name].revision == record.files[name].revision:
+                    record.pending.discard(name)
         record.folders |= created
 
     async def _forget_rolled_back_versions(

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from raftfs.client.local import symlinks
+from raftfs.client.local import durability, symlinks
 from raftfs.client.local.temporary_files import TRASH_DIR
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.common.disk import portability
@@ -87,7 +87,8 @@ class LocalTrash:
         if symlinks.is_symlink_or_junction(root):
             raise NotADirectoryError(errno.ENOTDIR, "the trash must not be a symbolic link", str(root))
         try:
-            root.mkdir(mode=0o700, parents=True, exist_ok=True)
+            if not root.is_dir():
+                durability.make_directories(root, 0o700)
             target.parent.mkdir(parents=True, exist_ok=True)
             if not (keep_original and not symlinks.is_symlink_or_junction(source) and _try_hard_link(source, target)):
                 os.rename(source, target)
@@ -98,6 +99,7 @@ class LocalTrash:
                         created.rmdir()
             raise
         self.used_dirs.add(root / self._run_name)
+        self._tree.unflushed_dirs.update(path for path in target.parents if path.is_relative_to(root))
 
 
 def _try_hard_link(source: Path, target: Path) -> bool:
