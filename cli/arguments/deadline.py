@@ -17,6 +17,10 @@ class WaitDeadline:
         self._start_s = self._last_progress_s = asyncio.get_running_loop().time()
         self._last_progress: object = None
 
+    @property
+    def is_fixed(self) -> bool:
+        return self._timeout_s is not None
+
     async def sleep(self, interval_s: float, progress: object, pending: str) -> None:
         """Sleep for ``interval_s``, or raise DeadlineExceeded if the deadline has passed. ``progress`` is any value
         that changes as the work advances. ``pending`` describes the unfinished work, for the error message."""

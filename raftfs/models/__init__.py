@@ -1008,6 +1008,7 @@ class ScrubReport(_Response):
     - ``part``, ``bytes``: what the latest pass is reading, and how much it has read.
     - ``finished_ms``: when the last complete pass finished.
     - ``behind_schedule``: true if the latest pass takes longer than ``scrub_period_days``.
+    - ``unthrottled``: true while a pass runs at full speed, as for ``cluster fsck`` or the removal of a member.
     - ``damages``: the most recent instances of corruption found since the node started.
     - ``lost_chunks``, ``lost_contents``: the chunks, and the small files and patches, for which no member has an intact
       replica.
@@ -1024,6 +1025,7 @@ class ScrubReport(_Response):
     lost_chunks: int = 0
     lost_contents: int = 0
     behind_schedule: bool = False
+    unthrottled: bool = False
 
 
 class ScrubReports(_Response):

@@ -5,14 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Annotated, Final
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
 from raftfs import limits
 from raftfs.common.amounts import parse_whole_seconds
 from raftfs.common.wording import plural
-from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, RaftfsError, Unavailable
+from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, RaftfsError, Unavailable, UnknownOutcome
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.arguments.history_shortening import find_drastic_settings, guard_for_setting
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 _STATUS_HEADINGS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
 _POLL_S: Final = 0.5
 _MESSAGE_INTERVAL_S: Final = 3.0  # minimum time before the first "waiting" message, and between two of them
+
+T = TypeVar("T")
 
 app = typer.Typer(help="Show cluster status, and manage members, placement and settings.")
 
@@ -179,7 +182,7 @@ def replace(
     """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
     directory."""
     _add_member_and_await_promotion(
-        lambda client: client.admin.cluster.replace(member, peer, url, force=force, on_wait=_WaitReasonPrinter().show),
+        lambda client: _outlast_scrubs(client, partial(client.admin.cluster.replace, member, peer, url, force=force)),
         wait,
     )
 
@@ -208,7 +211,7 @@ def remove(
     The command first waits, for at most --timeout, until all of the member's chunks are replicated to other members.
     """
     connection.run_with_client(
-        lambda client: client.admin.cluster.remove(member, force=force, on_wait=_WaitReasonPrinter().show)
+        lambda client: _outlast_scrubs(client, partial(client.admin.cluster.remove, member, force=force))
     )
     output.result({"removed": member}, f"{member}: removed")
 
@@ -335,6 +338,29 @@ class _WaitReasonPrinter:
         if reason != self._last_reason and time.monotonic() - self._last_printed_s >= _MESSAGE_INTERVAL_S:
             self._last_reason, self._last_printed_s = reason, time.monotonic()
             output.say(f"waiting: {reason}")
+
+
+async def _outlast_scrubs(client: AsyncClient, change: Callable[..., Awaitable[T]]) -> T:
+    """Request a removal or replacement. Without --timeout, repeat it while the members verify their data for it, which
+    can take hours."""
+    printer = _WaitReasonPrinter()
+    deadline = WaitDeadline()
+    was_scrubbing = False
+    while True:
+        try:
+            return await change(on_wait=printer.show)
+        except (Unavailable, DeadlineExceeded, UnknownOutcome) as error:
+            if deadline.is_fixed:
+                raise
+            try:
+                progress = [report.bytes for report in await client.admin.cluster.scrub() if report.unthrottled]
+            except RaftfsError:
+                raise error from None
+            # The scrubs may have ended just before the attempt did.
+            if not progress and (not was_scrubbing or isinstance(error, UnknownOutcome)):
+                raise
+            was_scrubbing = bool(progress)
+            await deadline.sleep(_POLL_S, progress, error.detail)
 
 
 def _add_member_and_await_promotion(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:

@@ -155,7 +155,7 @@ def _set_state_aside_for_join(data_dir: Path, yes: bool) -> None:
     output.result(
         {"ready": found.identity.id, "aside": str(aside)},
         f"{found.identity.id} is ready to join. Its old Raft log and state database are in {aside}; delete that "
-        "directory once the cluster is healthy",
+        "directory once `raftfs cluster fsck` succeeds on the recovered cluster",
         "next: start it (raftfs node run), and add it to the recovered cluster (raftfs cluster add)",
     )
 

@@ -92,6 +92,8 @@ class ChunkReader:
         try:
             file = Descriptor(os.open(self._chunk_file_path_str(digest), os.O_RDONLY))
             before = file_fingerprint(file.fd)
+            if self._verify_once and os.fstat(file.fd).st_size != limits.CHUNK_BYTES:
+                return None  # surplus bytes must not be recorded as verified
             buffer = new_buffer(limits.CHUNK_BYTES)
             if os.preadv(file.fd, [buffer], 0) != len(buffer) or hash_chunk(buffer) != digest:
                 return None

@@ -15,6 +15,7 @@ from typing import Final
 
 from raftfs.common.disk import fsync
 from raftfs.errors import Conflict, NotFound, RaftfsError
+from raftfs.server.chunks.replica_files import DAMAGED_PREFIX
 from raftfs.server.consensus import Journal
 from raftfs.server.data_directory import Identity, lock, read_identity
 from raftfs.server.offline.recovery import recovered
@@ -33,7 +34,8 @@ class JoiningNode:
         aside = self._data_dir / time.strftime(f"{_ASIDE_PREFIX}%Y%m%dT%H%M%SZ", time.gmtime())
         fsync.make_directory(aside)
         for path in self._data_dir.iterdir():
-            if path.name not in _RETAINED_NAMES and not path.name.startswith(_ASIDE_PREFIX):
+            # What an offline repair has set aside can include over-long chunks.
+            if path.name not in _RETAINED_NAMES and not path.name.startswith((_ASIDE_PREFIX, DAMAGED_PREFIX)):
                 os.replace(path, aside / path.name)
         # Move node.json last, so that a node started midway rejects the directory, and the command can be repeated.
         fsync.sync_directory(aside)

@@ -6,6 +6,7 @@ entries are applied to a copy of the state.
 
 from __future__ import annotations
 
+import heapq
 import shutil
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -17,10 +18,11 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import ConfigError, Conflict
-from raftfs.server.chunks import FOLDERS, is_whole
-from raftfs.server.chunks.store import iter_slot
+from raftfs.server.chunks import FOLDERS
+from raftfs.server.chunks.store import chunk_path, iter_slot
 from raftfs.server.consensus import CommittedEntry, Configuration, Journal, decode_configuration, decode_entry
 from raftfs.server.data_directory import Identity
+from raftfs.server.offline.chunk_check import StoppedChunkStore
 from raftfs.server.state import ChunkUse, Reader, StateMachine, commands, copy_database
 from raftfs.server.state.commands import ChunkRef, Code, Result, decode_envelope
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses, find_content_uses
@@ -88,12 +90,16 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     lost_versions: list[Lost]
     lost_uploads: list[Lost]
     held_chunks: bytes = b""
-    """The concatenated digest prefixes of all local chunks, sorted; empty unless there is a placement table."""
+    """The concatenated digest prefixes of the usable local chunks, sorted; empty without a placement table."""
 
     @property
     def last_term_and_index(self) -> tuple[int, int]:
         """The term and index of the last log entry, by which voters decide whose log is newer."""
         return self.last_term, self.last_index
+
+    @property
+    def corrupt_small_files(self) -> int:
+        return sum(not lost.missing_chunks for lost in (*self.lost_files, *self.lost_versions))
 
     def has_commits_of(self, other: Survey) -> bool:
         """Return True if this node has every entry that the other node knows to be committed."""
@@ -140,6 +146,7 @@ def take_survey(
             )
             missing = {chunk.digest: chunk.length for chunk in absent}
             is_placed = bool(reader.placement().slots)
+            held_chunks = _held_digest_prefixes(reader, data_dir / "chunks", read=read_chunks) if is_placed else b""
             uses = (reader.run_query(find_chunk_uses, missing.keys()) if missing else []) + _uses_of_corrupt_contents(
                 reader
             )
@@ -164,13 +171,13 @@ def take_survey(
             last_entry_ms=clock_ms or None,
             open_entries=len(open_entries),
             open_changes=changes,
-            chunks_read=read_chunks,
+            chunks_read=read_chunks and all(other.chunks_read for other in others if other.held_chunks),
             missing_chunks=len(missing),
             missing_bytes=sum(missing.values()),
             lost_files=_lost_files_of_kind(uses, "file"),
             lost_versions=_lost_files_of_kind(uses, "version"),
             lost_uploads=_lost_files_of_kind(uses, "upload"),
-            held_chunks=_packed_chunk_digest_prefixes(data_dir / "chunks") if is_placed else b"",
+            held_chunks=held_chunks,
         )
 
 
@@ -267,12 +274,13 @@ def _describe_command(command: commands.Command, result: Result) -> tuple[list[s
 def iter_missing_chunks(
     reader: Reader, store: Path, *, read: bool, is_expected: Callable[[bytes], bool]
 ) -> Iterator[ChunkRef]:
-    """Yield each referenced chunk that ``is_expected`` here, but is missing or corrupt. ``read``: also verify the
-    digests."""
+    """Yield each referenced chunk that ``is_expected`` here, but is missing, or corrupt beyond what the node can repair
+    from its own files. ``read``: also verify the digests."""
+    files = StoppedChunkStore(store)
     after = b""
     while page := reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS):
         for chunk in page:
-            if is_expected(chunk.digest) and not is_whole(store, chunk.digest, chunk.length, read=read):
+            if is_expected(chunk.digest) and not files.is_usable(chunk.digest, chunk.length, reader, read=read):
                 yield chunk
         after = page[-1].digest
 
@@ -284,10 +292,17 @@ def iter_stored_chunks(store: Path) -> Iterator[bytes]:
             yield from sorted(iter_slot(store, slot))
 
 
-def _packed_chunk_digest_prefixes(store: Path) -> bytes:
+def _held_digest_prefixes(reader: Reader, store: Path, *, read: bool) -> bytes:
+    files = StoppedChunkStore(store)
     prefixes = bytearray()
-    for digest in iter_stored_chunks(store):
-        prefixes += digest[:_PREFIX_BYTES]
+    for digest in heapq.merge(iter_stored_chunks(store), files.iter_only_quarantined()):
+        length = reader.chunk_length(digest)
+        if length is not None:
+            is_held = files.is_usable(digest, length, reader, read=read)
+        else:  # a survivor with a longer log may reference it
+            is_held = chunk_path(store, digest).exists() and (not read or files.is_intact(digest))
+        if is_held:
+            prefixes += digest[:_PREFIX_BYTES]
     return bytes(prefixes)
 
 
@@ -319,7 +334,8 @@ def _lost_files_of_kind(uses: list[ChunkUse], kind: str) -> list[Lost]:
 
 def choose(surveys: Sequence[Survey]) -> Survey:
     """Choose which of several survivors to recover. Among the nodes that have every entry that any survivor has
-    applied, take the highest (last term, last index); break ties by the fewest missing bytes.
+    applied, take the highest (last term, last index); break ties by the fewest corrupt small files, which other
+    survivors cannot bring along as they do chunks, and then by the fewest missing bytes.
 
     An applied entry is committed and identical on all nodes, so the node that has applied the most has all of them.
     Comparing (last term, last index) alone is not enough: an entry of an old term that a later leader committed may be
@@ -341,7 +357,9 @@ def choose(surveys: Sequence[Survey]) -> Survey:
                 "each survey (the output of `raftfs cluster recover --dry-run --json`) must come from a different node"
             )
     eligible = [survey for survey in surveys if all(map(survey.has_commits_of, surveys))]
-    best = max(eligible, key=lambda survey: (survey.last_term_and_index, -survey.missing_bytes))
+    best = max(
+        eligible, key=lambda survey: (survey.last_term_and_index, -survey.corrupt_small_files, -survey.missing_bytes)
+    )
     voter_uuids = {member.uuid for member in best.members if member.voter}
     surviving_voters = [survey.id for survey in surveys if survey.uuid in voter_uuids]
     if len(surveys) > 1 and len(surviving_voters) > len(best.voters) // 2:

@@ -472,3 +472,23 @@ def test_deleted_work_directories_are_recreated(store: ChunkStore, tmp_path: Pat
         use()
         assert all(directory.is_dir() for directory in directories)
     assert count_quarantined(tmp_path) == 1
+
+
+@pytest.mark.parametrize("difference", [-1, 1])
+def test_file_of_the_wrong_length_is_not_acknowledged(store: ChunkStore, tmp_path: Path, difference: int) -> None:
+    (staged,) = store.write({DIGEST: DATA})
+    os.ftruncate(staged.fd, len(DATA) + difference)
+    with pytest.raises(OSError, match="was stored as"):
+        store.sync([staged])
+    assert not store.has(DIGEST)
+    assert not os.listdir(tmp_path / "chunks" / "tmp")
+
+
+def test_verify_once_never_returns_surplus_bytes(tmp_path: Path) -> None:
+    data = bytes(limits.CHUNK_BYTES)
+    digest = hash_chunk(data)
+    store = ChunkStore(tmp_path / "chunks", verify_once=True)
+    store.find_length = {digest: len(data)}.get
+    chunk_file(tmp_path, digest).write_bytes(data + b"surplus")
+    store.read_into(digest)
+    assert len(store.get(digest)) == len(data)

@@ -448,3 +448,20 @@ def test_one_corrupt_copy_of_the_term_is_only_a_note(node: Path) -> None:
     report: Report = examine(node)
     assert not report.findings
     assert "the copy at offset 0 cannot be read" in report.notes[0]
+
+
+@pytest.mark.parametrize("directory", [None, "chunks/quarantine", "damaged-20260101T000000Z"])
+def test_overlong_chunk_is_truncated_and_restored(tmp_path: Path, directory: str | None) -> None:
+    with closing(build_node(tmp_path / "node")) as log:
+        found = path = chunk_path(log.data_dir / "chunks", REFS[2].digest)
+    data = path.read_bytes()
+    path.write_bytes(data + b"surplus")
+    if directory is not None:
+        (log.data_dir / directory).mkdir(exist_ok=True)
+        found = path.rename(log.data_dir / directory / path.name)
+    report = examine(log.data_dir, chunks=True)
+    assert [finding.path for finding in report.findings] == [path]
+    assert found.read_bytes() == data + b"surplus", "a check changes nothing"
+    repair(report, None)
+    assert path.read_bytes() == data
+    assert not examine(log.data_dir, chunks=True).findings

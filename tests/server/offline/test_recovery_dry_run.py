@@ -225,3 +225,12 @@ def test_entry_known_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> N
     assert choose([later, lagging]) is later
     longer = altered(later, last_index=last + 2, term_runs=[(1, TERM), (last + 2, TERM + 1)])
     assert choose([longer, knows]) is longer, "it has that entry"
+
+
+def test_overlong_chunk_is_not_lost_even_in_quarantine(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
+    path = chunk_path(data_dir / "chunks", REFS[1].digest)
+    path.write_bytes(path.read_bytes() + b"surplus")
+    assert survey(data_dir).missing_chunks == 0
+    path.rename(data_dir / "chunks" / "quarantine" / path.name)
+    assert survey(data_dir, read_chunks=True).missing_chunks == 0

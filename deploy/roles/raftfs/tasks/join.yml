@@ -11,7 +11,7 @@
     - name: Update the cluster membership
       ansible.builtin.command:
         argv: ["{{ raftfs_command }}", cluster, "{{ raftfs_command_word }}", "{{ raftfs_me.id }}", --peer, "{{ raftfs_me.peer }}",
-               --url, "{{ raftfs_me.url }}", --no-wait, --timeout, "60"]
+               --url, "{{ raftfs_me.url }}", --no-wait, --timeout, "{{ raftfs_settle_s_max | string }}"]
       environment: "{{ raftfs_environment }}"
       changed_when: true
       when: raftfs_membership | default('') != 'learner'

@@ -96,6 +96,9 @@ class EmptyChunkStore(SimChunkStore):
     def digests_in_slot(self, slot: int) -> set[bytes]:
         return set()
 
+    def iter_slot(self, slot: int) -> Iterator[bytes]:
+        return iter(())
+
     def report_unreferenced(self, digests: Iterable[bytes]) -> None:
         pass
 
@@ -390,6 +393,8 @@ class SimNode:
         await transport.start()
         self._patch_service(self.service)
         await self.service.start()
+        if self.service.scrub.report().unthrottled:  # on a real node, the scrub's schedule resumes the pass
+            self.service.scrub.start_unthrottled_pass()
         process.spawn(self._await_snapshot_then_restart(process))
         self.up = True
         process.on_step = self._check_guarantees

@@ -94,8 +94,8 @@ def assume_members_have_all_chunks(service: Service) -> None:
         statuses = await cluster.query_statuses()
         return {name: one and replace(one, complete_index=2**62) for name, one in statuses.items()}
 
-    async def reason_to_keep(*_: object) -> str:
+    async def find_no_objection(*_: object, **__: object) -> str:
         return ""
 
     override(members, _cluster=OverridingProxy(cluster, query_statuses=query_statuses))
-    override(members, _last_copies=OverridingProxy(members._last_copies, reason_to_keep=reason_to_keep))
+    override(members, _find_data_objection=find_no_objection)

@@ -17,7 +17,7 @@ _log = logging.getLogger(__name__)
 class CorruptChunkTracker:
     """Records the corrupt chunks that the chunk store reports. Must be created on the event loop."""
 
-    def __init__(self, store: ChunkStore) -> None:
+    def __init__(self, store: ChunkStore, me: str) -> None:
         self.counters = ReplicationCounters()
         self._unrepaired_digests: set[bytes] = set()
         self.recent_corruptions: dict[bytes, str | None] = {}
@@ -28,16 +28,28 @@ class CorruptChunkTracker:
         def report_from_thread(digest: bytes) -> None:
             loop.call_soon_threadsafe(self.record_corruption, digest)
 
+        def report_repair_from_thread(digest: bytes) -> None:
+            loop.call_soon_threadsafe(self._record_local_repair, digest, me)
+
         store.on_corruption = report_from_thread
+        store.on_repair = report_repair_from_thread
 
     def __repr__(self) -> str:
         return f"<CorruptChunkTracker, {len(self._unrepaired_digests)} not repaired>"
 
     def record_corruption(self, digest: bytes) -> None:
+        self._track(digest)
+        self.on_corruption(digest)
+
+    def _record_local_repair(self, digest: bytes, me: str) -> None:
+        if digest not in self._unrepaired_digests:
+            self._track(digest)
+        self.resolve_corruption(digest, me)
+
+    def _track(self, digest: bytes) -> None:
         self.counters.corrupt += 1
         self._unrepaired_digests.add(digest)
         lru_put(self.recent_corruptions, digest, None, limits.DAMAGES_SHOWN_MAX)
-        self.on_corruption(digest)
 
     def resolve_corruption(self, digest: bytes, source: str | None) -> None:
         """Mark a corrupt chunk as repaired from ``source``, or as no longer needed if ``source`` is None."""

@@ -29,7 +29,7 @@ class Replicas(CorruptChunkTracker):
     """Access to local and remote chunks. ``pusher`` sends new chunks, and ``fetcher`` requests existing ones."""
 
     def __init__(self, context: ServiceContext, store: ChunkStore) -> None:
-        super().__init__(store)
+        super().__init__(store, context.config.id)
         self._me, self._consensus, self.store = context.config.id, context.consensus, store
         self._transport, self._workers, self._background = context.transport, context.workers, context.background
         self._reader = context.reader

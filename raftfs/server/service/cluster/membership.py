@@ -7,7 +7,8 @@ voters of that time, and must stay on a majority of the current voters. Even a l
 With a placement table, a member must be drained first: the table marks it as draining, and it can be removed once other
 members have its chunks. A removal never changes the table.
 
-The members' status reports only explain a delay. The decision is made for each chunk, by ``last_replica_check``.
+The members' status reports only explain a delay. The decision is made for each chunk, by ``last_replica_check``,
+after ``removal_scrub`` has verified the remaining replicas.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
-from typing import Literal, TypeVar
+from functools import partial
+from typing import TypeVar
 
 import msgspec
 
@@ -25,10 +27,11 @@ from raftfs.common.wording import plural
 from raftfs.config import MemberConfig
 from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.server.consensus import Configuration, MemberRecord
+from raftfs.server.service.cluster.removal_scrub import RemovalScrub, RequestReport
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.cluster.witness_role import fit_data_nodes
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.placement.last_replica_check import Departure, LastReplicaCheck
+from raftfs.server.service.placement.last_replica_check import Condition, Departure, LastReplicaCheck
 from raftfs.server.service.placement.slot_coverage import count_replicas_per_slot, has_assigned_chunks
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Placement
@@ -51,11 +54,18 @@ class MembershipManager:
     They are idempotent: a request that was already applied succeeds again."""
 
     def __init__(
-        self, context: ServiceContext, cluster: ClusterView, proposer: Proposer, last_copies: LastReplicaCheck
+        self,
+        context: ServiceContext,
+        cluster: ClusterView,
+        proposer: Proposer,
+        last_copies: LastReplicaCheck,
+        request_scrub_report: RequestReport,
     ) -> None:
         self._consensus, self._cluster, self._proposer = context.consensus, cluster, proposer
         self._reader, self._last_copies = context.reader, last_copies
         self._transport = context.transport
+        self._new_scrub = partial(RemovalScrub, context, request_scrub_report)
+        self._scrubs: dict[str, RemovalScrub] = {}  # by the member that is to leave
         self._promotion_indexes: dict[str, int] = {}  # learner → log index whose chunks it needs for promotion
 
     async def add(self, name: str, peer: str, url: str, *, timeout_s: float | None = None) -> bool:
@@ -283,12 +293,9 @@ class MembershipManager:
             index = 1 if drained and table.slots else commit
             reason = _describe_missing_quorum(remaining, statuses)
             if not (reason or force):
-                shortfall = _describe_incomplete_members(name, table, remaining, statuses, index, drained=drained)
-                departure = self._plan_departure(name, table, remaining, statuses, not shortfall, drained=drained)
-                # Nothing can depend on a lost data directory, so there is nothing to verify.
-                if shortfall or departure.condition != "lost":
-                    objection = await self._last_copies.reason_to_keep(departure, _remaining_s(last_s))
-                    reason = f"{objection}. Members: {shortfall}" if shortfall and objection else objection
+                reason = await self._find_data_objection(
+                    name, table, remaining, statuses, index, last_s, drained=drained
+                )
             if not reason:
                 return present
             self._proposer.require_leader()
@@ -297,25 +304,54 @@ class MembershipManager:
                 raise Unavailable(f"{name} cannot be {change} yet: {reason}", outcome="not_applied", retry_after_s=1.0)
             await asyncio.sleep(min(limits.MEMBERS_POLL_S, last_s - _now_s()))
 
-    def _plan_departure(
-        self, name: str, table: Placement, remaining: Configuration, statuses: Mapping[str, NodeStatus | None],
-        others_are_complete: bool, *, drained: bool,
-    ) -> Departure:  # fmt: skip
+    async def _find_data_objection(
+        self,
+        name: str,
+        table: Placement,
+        remaining: Configuration,
+        statuses: Mapping[str, NodeStatus | None],
+        index: int,
+        last_s: float,
+        *,
+        drained: bool,
+    ) -> str:
+        """Return why the other members still need this member's data, or "". Wait until ``last_s`` at most."""
+        condition = self._condition_of(name, statuses)
+        sources = _select_responding(remaining, statuses)
+        scrub = None
+        if condition != "lost":  # nothing can be repaired from a lost data directory
+            scrub = self._scrub_for(name)
+            if await scrub.wait(sources, _remaining_s(last_s - limits.STATUS_S_MAX)):
+                statuses = await self._cluster.query_statuses()  # with what the scrubs have found
+                sources = _select_responding(remaining, statuses)
+            if reason := _describe_missing_quorum(remaining, statuses) or await scrub.reason_to_keep(name, sources):
+                return reason
+            sources = scrub.verified(sources)
+        shortfall = _describe_incomplete_members(name, table, remaining, statuses, index, drained=drained)
+        if condition == "lost" and not shortfall:
+            return ""
+        departure = _plan_departure(name, condition, table, remaining, sources, not shortfall, drained=drained)
+        objection = await self._last_copies.reason_to_keep(departure, _remaining_s(last_s))
+        if scrub is not None:
+            scrub.keep_alive()
+        if not objection:
+            return ""
+        if unverified := _select_responding(remaining, statuses).keys() - sources.keys():
+            objection += f". The replicas on {_format_member_names(unverified)} cannot be verified: run `raftfs doctor`"
+        return f"{objection}. Members: {shortfall}" if shortfall else objection
+
+    def _scrub_for(self, name: str) -> RemovalScrub:
+        self._scrubs = {leaving: scrub for leaving, scrub in self._scrubs.items() if not scrub.is_outdated}
+        if name not in self._scrubs:
+            self._scrubs[name] = self._new_scrub()
+            self._last_copies.discard_results(name)  # they count files that the new scrub may quarantine
+        return self._scrubs[name]
+
+    def _condition_of(self, name: str, statuses: Mapping[str, NodeStatus | None]) -> Condition:
         peer = self._consensus.status().peers.get(name)
-        condition: Literal["running", "stopped", "lost"] = "stopped"
         if statuses.get(name) is not None or (peer is not None and peer.connected):
-            condition = "running"
-        elif self._transport.has_lost_data_directory(name):
-            condition = "lost"
-        responding = {one: status for one in remaining.ids if (status := statuses.get(one)) is not None}
-        counted = frozenset(responding).difference(table.draining)
-        required = 1  # if the others are complete, only a chunk that has vanished unnoticed can need this member
-        if not others_are_complete:
-            required = _required_replicas(table, remaining, drained=drained)
-            if not table.slots:
-                counted &= remaining.voters
-        full = frozenset(one for one, status in responding.items() if status.full or status.storage_fault)
-        return Departure(name, condition, table, frozenset(responding), counted, full, required, others_are_complete)
+            return "running"
+        return "lost" if self._transport.has_lost_data_directory(name) else "stopped"
 
     async def _retry_on_concurrent_change(self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
         """Call ``work`` with its deadline in event loop time, and retry if another membership change came first."""
@@ -369,6 +405,30 @@ class MembershipManager:
             members = ", ".join(sorted(self._consensus.configuration.ids))
             raise NotFound(f"{name!r} is not a member; the members are {members}", outcome="not_applied")
         return record
+
+
+def _select_responding(members: Configuration, statuses: Mapping[str, NodeStatus | None]) -> dict[str, NodeStatus]:
+    return {one: status for one in members.ids if (status := statuses.get(one)) is not None}
+
+
+def _plan_departure(
+    name: str,
+    condition: Condition,
+    table: Placement,
+    remaining: Configuration,
+    sources: Mapping[str, NodeStatus],
+    others_are_complete: bool,
+    *,
+    drained: bool,
+) -> Departure:
+    counted = frozenset(sources).difference(table.draining)
+    required = 1  # if the others are complete, only a chunk that has vanished unnoticed can need this member
+    if not others_are_complete:
+        required = _required_replicas(table, remaining, drained=drained)
+        if not table.slots:
+            counted &= remaining.voters
+    full = frozenset(one for one, status in sources.items() if status.full or status.storage_fault)
+    return Departure(name, condition, table, frozenset(sources), counted, full, required, others_are_complete)
 
 
 def _now_s() -> float:

@@ -2,7 +2,7 @@
 
 The members' status reports cannot answer that. A member notices a vanished chunk file only when it scrubs, and one that
 lacks a single chunk reports itself incomplete. So the leader queries every chunk. This takes minutes in a large store,
-so the check continues between requests.
+so the check continues between requests. It asks only whether files exist, so ``removal_scrub`` must precede it.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finished in the meantime
 _PAUSE_FACTOR: Final = 3  # after an objection, the next check waits this many times as long as the last one took
 
+Condition = Literal["running", "stopped", "lost"]
+
 
 class Departure(NamedTuple):
     """A member that is to leave, and what the check requires of the others.
@@ -34,9 +36,9 @@ class Departure(NamedTuple):
     """
 
     member: str
-    condition: Literal["running", "stopped", "lost"]
+    condition: Condition
     table: Placement
-    reachable: frozenset[str]  # the other members that respond
+    reachable: frozenset[str]  # the other members that respond, and have verified their replicas
     counted: frozenset[str]  # those of them whose replicas count towards ``required``
     full: frozenset[str]  # those of them that cannot store chunks: their disks are full or have a fault
     required: int  # replicas of each chunk
@@ -70,7 +72,8 @@ class LastReplicaCheck:
         self._workers, self._thread, self._background = context.workers, context.housekeeping, context.background
         self._clock, self._replicas, self._backfill = context.clock, replicas, backfill
         self._timeout_s = context.config.request_deadline_s
-        self._audits: dict[str, _RemovalAudit] = {}
+        # By member and ``others_are_complete``. Writes make that alternate, which must not restart a long check.
+        self._audits: dict[tuple[str, bool], _RemovalAudit] = {}
         self._progress_percent: dict[str, int] = {}
         self._last_objections: dict[str, str] = {}
 
@@ -82,13 +85,14 @@ class LastReplicaCheck:
         check to finish. A consent is used only once."""
         member = departure.member
         basis = (self._consensus.term, self._consensus.configuration, departure)
-        audit = self._audits.get(member)
+        key = (member, departure.others_are_complete)
+        audit = self._audits.get(key)
         if audit is None or audit.basis != basis or self._is_audit_outdated(audit):
             if audit is not None:
                 audit.task.cancel()
             self._progress_percent[member] = 0
             task = self._background.spawn(self._run_audit(departure), f"last copies on {member}")
-            audit = self._audits[member] = _RemovalAudit(basis, task)
+            audit = self._audits[key] = _RemovalAudit(basis, task)
         await asyncio.wait((audit.task,), timeout=wait_s)
         if not audit.task.done() or audit.task.cancelled():
             running = (
@@ -98,9 +102,14 @@ class LastReplicaCheck:
             return f"{running}; the last check found: {earlier}" if earlier else running
         objection = self._last_objections[member] = audit.task.result().objection
         # Replicas can vanish, so a later attempt must check again instead of reusing this consent.
-        if not objection and self._audits.get(member) is audit:
-            del self._audits[member]
+        if not objection and self._audits.get(key) is audit:
+            self.discard_results(member)
         return objection
+
+    def discard_results(self, member: str) -> None:
+        for others_are_complete in (False, True):
+            if (audit := self._audits.pop((member, others_are_complete), None)) is not None:
+                audit.task.cancel()
 
     def _is_audit_outdated(self, audit: _RemovalAudit) -> bool:
         if not audit.task.done():

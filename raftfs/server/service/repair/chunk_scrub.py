@@ -9,7 +9,7 @@ from functools import partial
 from itertools import islice
 
 from raftfs import limits
-from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing, ChunkStore
+from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing, ChunkStore, ChunkUnreadable
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.repair.scrub_pace import ScrubStep, digest_position
@@ -22,6 +22,19 @@ class ChunkScrubber:
         self._workers = context.workers
         self._store = store
         self._backfill = backfill
+
+    async def skip_empty_slots(self, first: int) -> int:
+        """Return the first slot from ``first`` on that has a file or a referenced chunk, or else the last slot."""
+        return await self._thread.call(partial(self._find_used_slot, first=first))
+
+    def _find_used_slot(self, reader: Reader, first: int) -> int:
+        following = reader.chunks_by_digest(bytes([first]), 1)
+        last = following[0].digest[0] if following else FOLDERS - 1
+        for slot in range(first, last):
+            with suppress(FileNotFoundError):
+                if self._store.occupied_slots([slot]):
+                    return slot
+        return last
 
     async def verify_next_batch(self, after: bytes) -> tuple[bytes | None, ScrubStep]:
         """Verify some of the referenced chunks that follow the digest or prefix ``after`` in its slot, and report the
@@ -43,8 +56,13 @@ class ChunkScrubber:
         for digest in digests:
             try:
                 size += self._store.verify(digest)
-            except (ChunkMissing, ChunkCorrupt, FileNotFoundError):  # the store has quarantined a corrupt one
-                if not self._store.has(digest):  # otherwise it is unreadable, which the store reports
+            except ChunkUnreadable:
+                pass  # the store reports it
+            except ChunkMissing:
+                if not self._store.try_restore_quarantined(digest):
+                    absent.append(digest)
+            except (ChunkCorrupt, FileNotFoundError):  # the store has quarantined a corrupt one
+                if not self._store.has(digest):
                     absent.append(digest)
         return size, absent
 

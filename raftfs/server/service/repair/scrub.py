@@ -67,9 +67,18 @@ class _ScrubPass(msgspec.Struct):
     differed_ms: int | None = None  # when the local state was last replaced because it had diverged
     chunk_bytes: int = 0  # the part of ``bytes`` that was read from chunks
     is_behind: bool = False  # this pass cannot finish within the period, or did not
+    # False if 0.4.0 or older began this pass. Those did not check what they wrote, so the next pass is due at once.
+    checks_lengths: bool = False
 
     def next_pass(self, now_ms: int, *, hurried: bool) -> _ScrubPass:
-        return _ScrubPass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
+        return _ScrubPass(
+            now_ms,
+            last_ms=self.last_ms,
+            found=self.found,
+            hurried=hurried,
+            differed_ms=self.differed_ms,
+            checks_lengths=True,
+        )
 
 
 def _last_digest(progress: _ScrubPass) -> bytes:
@@ -85,7 +94,7 @@ def _load_pass(path: Path, now_ms: int) -> _ScrubPass:
     try:
         return msgspec.json.decode(path.read_bytes(), type=_ScrubPass)
     except (OSError, *UNDECODABLE):
-        return _ScrubPass(now_ms)
+        return _ScrubPass(now_ms, checks_lengths=True)
 
 
 def request_scrub_at_startup(data_dir: Path, now_ms: int) -> None:
@@ -159,7 +168,7 @@ class Scrub:
         if self._pass.part != "done":
             return True
         # A start time in the future came from a wrong clock, so a new pass is due.
-        if 0 <= self._elapsed_s < self._pace.period_s:
+        if self._pass.checks_lengths and 0 <= self._elapsed_s < self._pace.period_s:
             return False
         self._pass = self._pass.next_pass(self._clock.wall_ms(), hurried=False)
         return True
@@ -195,8 +204,11 @@ class Scrub:
             except CorruptData as error:
                 return self._start_state_repair(error)
             progress.part, progress.place = "chunks", ""
-        for slot in range(_last_digest(progress)[0], FOLDERS):
+        slot = _last_digest(progress)[0]
+        while slot < FOLDERS:
+            slot = await self._read(partial(self._chunks.skip_empty_slots, slot))
             await self._scrub_slot(slot)
+            slot += 1
         progress.part, progress.last_ms, progress.hurried = "done", self._clock.wall_ms(), False
         await self._save_progress()
         _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", progress.bytes)
@@ -422,6 +434,7 @@ class Scrub:
             id=self._me,
             reachable=True,
             running=self._is_running or self._pass.hurried,
+            unthrottled=self._pass.hurried,
             part=self._pass.part,
             bytes=self._pass.bytes,
             began_ms=self._pass.began_ms,
@@ -447,6 +460,14 @@ class Scrub:
             *(self._request_report(peer, _START_PASS_REQUEST if start else b"") for peer in others)
         )
         return sorted([self.report(), *reports], key=lambda report: report.id)
+
+    async def member_report(self, member: str, start: bool) -> ScrubReport:
+        """Like ``collect_member_reports``, for one member."""
+        if member != self._me:
+            return await self._request_report(member, _START_PASS_REQUEST if start else b"")
+        if start:
+            self.start_unthrottled_pass()
+        return self.report()
 
     async def _request_report(self, peer: str, payload: bytes) -> ScrubReport:
         try:

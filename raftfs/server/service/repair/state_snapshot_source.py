@@ -57,6 +57,7 @@ class StateSnapshotSource:
         self._clock, self._background = context.clock, context.background
         self._files_lock = asyncio.Lock()  # held while a snapshot is created or deleted
         self._snapshot: StateSnapshotInfo | None = None
+        self._is_complete = True  # the snapshot has the data of all small files
         self._last_number = 0
         self._recipients: set[str] = set()  # members that were offered the current snapshot
         self._unfinished: set[str] = set()  # those of them that have not requested its last piece
@@ -95,6 +96,9 @@ class StateSnapshotSource:
                 self._recipients = set()
                 self._unfinished = set()
                 self._snapshot = await self._create_snapshot_for(peer)
+            elif not self._is_complete:
+                # This peer may have been down during the repair, and is about to delete its own replicas.
+                await self._repair.scan()
             self._recipients.add(peer)
             self._unfinished.add(peer)
             self._last_request_s = self._clock.monotonic()
@@ -117,11 +121,11 @@ class StateSnapshotSource:
     async def _repair_and_create_snapshot(self, number: int) -> StateSnapshotInfo:
         """Repair corrupt contents, then create the snapshot: the state that it will replace may be their only copy."""
         repaired = self._repair.repaired_count
-        copy, is_complete = await self._workers.run(self._create_snapshot, number)
-        if not is_complete:
+        copy, self._is_complete = await self._workers.run(self._create_snapshot, number)
+        if not self._is_complete:
             await self._repair.scan()
             if self._repair.repaired_count > repaired:
-                copy, _ = await self._workers.run(self._create_snapshot, number)
+                copy, self._is_complete = await self._workers.run(self._create_snapshot, number)
         return copy
 
     def _create_snapshot(self, number: int) -> tuple[StateSnapshotInfo, bool]:

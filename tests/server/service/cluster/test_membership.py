@@ -33,7 +33,7 @@ async def rejection(change: Callable[..., Awaitable[None]], name: str) -> str:
     while True:
         with pytest.raises(Unavailable) as caught:
             await change(name, timeout_s=0.3)
-        if "% done)" not in caught.value.detail:
+        if "% done)" not in caught.value.detail and "are verifying" not in caught.value.detail:
             return caught.value.detail
 
 

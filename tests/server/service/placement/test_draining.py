@@ -227,11 +227,9 @@ async def test_last_replica_blocks_removal_even_if_the_others_report_complete(tm
             assert not cluster.digests("n3")
         for name in ("n1", "n2"):
             cluster.chunk_file(name, digest).unlink()
-        removing = asyncio.create_task(cluster.leader.members.remove("n3"))
-        await until(lambda: removing.done() or not cluster.services["n2"].backfill.is_complete)
-        assert not removing.done()
+        assert "n3 holds the only replica" in await rejection(cluster.leader.members.remove, "n3")
         await _backfill(cluster, "n1", "n2")
-        await removing
+        await cluster.leader.members.remove("n3")
         assert cluster.digests("n1") == cluster.digests("n2") == {digest}
 
 

@@ -282,3 +282,12 @@ async def test_single_member_keeps_serving_when_a_file_is_corrupt(three: FakeClu
             with pytest.raises(CorruptData, match=f"{path} is corrupt, and no member"):
                 await one.read("n1", path)
         assert await one.read("n1", "/2") == FILES["/2"]
+
+
+async def test_leader_saves_a_last_replica_before_it_offers_an_existing_state_snapshot(three: FakeCluster) -> None:
+    flip_bit(three, ["n1", "n2"], FILES["/0"])
+    async with three.member_down("n3"):
+        await three.network.deliver("n2", "n1", "snapshot.open", b"")
+    assert count_corrupt_on_disk(three, "n1") == 1
+    await three.network.deliver("n3", "n1", "snapshot.open", b"")
+    assert count_corrupt_on_disk(three, "n1") == 0

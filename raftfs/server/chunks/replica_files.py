@@ -1,0 +1,53 @@
+"""Checks and repairs of single chunk files, for both a running store and the offline tools.
+
+A file is *over-long* if it holds the chunk followed by surplus bytes, as followers of 0.3.0 wrote it with msgspec 0.19.
+It may be the last replica, so it is truncated, never given up. Only the state knows the length to truncate it to.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+from typing import Final
+
+from raftfs.common.disk import fsync
+from raftfs.server.chunks.reader import hash_chunk
+
+QUARANTINE_NAME: Final = "quarantine"
+DAMAGED_PREFIX: Final = "damaged-"  # of the directories in which ``cluster fsck --repair`` keeps corrupt files
+
+CORRUPTION_ERRNOS: Final = frozenset((errno.EIO, getattr(errno, "EUCLEAN", errno.EIO), errno.EBADMSG))
+"""Read errors that count as corruption of a single file. Other errors say nothing about its data."""
+
+
+def quarantine_directories(root: Path) -> list[Path]:
+    """Return the directories with files that were judged corrupt, for the store at ``root``. Up to 0.4.0, an offline
+    repair moved them out of the store."""
+    return [root / QUARANTINE_NAME, *sorted(filter(Path.is_dir, root.parent.glob(f"{DAMAGED_PREFIX}*")))]
+
+
+def read_file_or_none(path: Path) -> bytes | None:
+    """Return a file's data, or None if it is unreadable (corruption). Raises OSError for any other failure."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        if error.errno in CORRUPTION_ERRNOS:
+            return None
+        raise
+
+
+def starts_with_chunk(path: Path, digest: bytes, length: int) -> bool:
+    """Return True if the file exists, and is an intact or over-long replica."""
+    try:
+        data = read_file_or_none(path)
+    except FileNotFoundError:
+        return False
+    return data is not None and hash_chunk(data[:length]) == digest
+
+
+def truncate_durably(path: Path, length: int) -> None:
+    """Cut off surplus bytes. This works on a full disk, and a crash leaves the chunk's own bytes in place."""
+    with path.open("r+b") as file:
+        os.ftruncate(file.fileno(), length)
+        fsync.sync_data(file.fileno(), path)
