@@ -35,6 +35,7 @@ class Side(ABC):
         self._directories = directories
         self._other_directories = other_directories
         self._first_names: dict[str, str] = {}  # of the files that were renamed out of the way
+        self._was_obstructed = False
 
     async def update_moves(self) -> None:
         """Pair the remaining changes anew, because conflicts change names."""
@@ -46,6 +47,7 @@ class Side(ABC):
         """Apply all changes that do not have to wait for a deletion."""
         changes = self._changes
         obstructed = self._find_obstacles().keys()
+        self._was_obstructed = bool(obstructed)
         await self._move_directories(self._new_directories() - obstructed)
         await self._make_directories(self._new_directories() - obstructed)
         for source in moves.one_source_per_cycle(changes.moves):
@@ -57,11 +59,11 @@ class Side(ABC):
             await self._transfer(ready)
 
     async def make_way(self) -> bool:
-        """Delete what has the name or the space that another change needs. Return True if ``add`` can now do more."""
+        """Delete what has the name or the space that another change needs. Return True if ``add`` may now do more."""
         changes = self._changes
         retried = await self._fitting_after_deletions(changes.removals - changes.needed_sources())
         if self._may_have_missed_a_move(changes.missed.keys() - retried):
-            return False
+            return self._was_obstructed  # a rename may have freed the name
         obstacles = set(self._find_obstacles().values())
         doomed = set(changes.removals) if retried else set()
         needed = changes.needed_sources()
@@ -74,7 +76,7 @@ class Side(ABC):
         for name in retried:
             del changes.missed[name]
         changes.transfers |= retried
-        return bool(obstacles or retried)
+        return self._was_obstructed or bool(retried)
 
     async def delete_rest(self) -> None:
         if not self._may_have_missed_a_move(self._changes.missed):

@@ -21,6 +21,7 @@ RENAMES = {
     "directory": "dir>new/deep",
     "split directory": "dir/x>x dir>new",
     "into its own name": "a>t t>a/a",
+    "directory takes a freed name": "a>a2 dir>a",
     "onto its directory": "dir/x>t dir>new t>dir",
     "file and directory swap": "a>t dir>a t>dir",
 }
