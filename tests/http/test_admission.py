@@ -16,6 +16,7 @@ from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
+import uvloop
 from multidict import CIMultiDict
 
 from raftfs import limits
@@ -163,6 +164,41 @@ async def test_rejection_reaches_a_client_over_tls(tmp_path: Path, request_class
             site.fill(each)
         assert await asyncio.to_thread(send_all_and_then_read, server.url) == 503
         await until(lambda: not server.connections)
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.SelectorEventLoop, uvloop.new_event_loop])
+@pytest.mark.parametrize("then", ["retry", "eviction", "disconnect"])
+def test_connection_after_a_rejected_upload(new_loop: Callable, then: str) -> None:
+    body = os.urandom(SIZES[RequestClass.MEDIUM_WRITE])
+
+    async def main() -> None:
+        app = RecordingApp()
+        async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server, AsyncExitStack() as stack:
+            site = Site(app, server, stack)
+            site.fill(RequestClass.MEDIUM_WRITE)
+            reader, writer = await site.connect()
+            writer.write(put("a", body, Raftfs_Timeout="0.1"))
+            assert (await read_response(reader)).status == 503
+            (connection,) = server.connections
+            await until(lambda: connection.is_idle)
+            if then == "retry":
+                writer.write(put("a", body))
+                await site.until_waiting(1)
+                on_new_connection = asyncio.create_task(send_raw(site.url, put("b", body)))
+                await site.until_waiting(2)
+                assert server.admission._queues[RequestClass.MEDIUM_WRITE].held_bytes < 32 * 1024
+                site.open_up()
+                assert (await read_response(reader)).status == (await on_new_connection).status == 200
+                assert app.stored == {"/a": body, "/b": body}
+            elif then == "eviction":
+                connection.evict()
+                writer.write(put("a", body))
+                assert (await read_response(reader)).status == 503
+            writer.close()
+            await until(lambda: not server.connections)
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
 
 
 async def test_forwarding_server_is_rejected_before_it_sends_its_body(site: Site) -> None:

@@ -31,6 +31,7 @@ from raftfs.common.http.connections.incoming_body import IncomingBody
 from raftfs.common.http.connections.interfaces import RequestServer
 from raftfs.common.http.connections.multiplexed_connection import MultiplexedHandler
 from raftfs.common.http.connections.send_pace import SendPace
+from raftfs.common.http.connections.short_read import ShortRead, switch_protocol
 from raftfs.common.http.connections.zero_copy import ZeroCopySender
 from raftfs.common.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
 from raftfs.common.http.fast_path import FastPathCall
@@ -134,6 +135,8 @@ class HttpConnection(asyncio.Protocol):
         if transport.is_closing():
             transport.abort()
             return
+        if isinstance(transport.get_protocol(), ShortRead):
+            switch_protocol(transport, self)
         self.connection_lost(None)
         self.server.excess_connections.reject(transport)
 
@@ -184,6 +187,8 @@ class HttpConnection(asyncio.Protocol):
         # Zero-copy is impossible with TLS, because this process has to encrypt the bytes.
         zero_copy = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
         self.peer = ConnectionPeer(address, transport.get_extra_info("peercert"), zero_copy)
+        if self.server.admission.are_uploads_queued:
+            self._shorten_next_read()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
@@ -315,6 +320,14 @@ class HttpConnection(asyncio.Protocol):
             discarder.close()
             self._discarder = None
             self.write_response(Overloaded.status, b"")  # it has been sent; this continues with the next request
+            self._shorten_next_read()
+
+    def _shorten_next_read(self) -> None:
+        transport = self._transport
+        if transport is None or transport.is_closing() or transport.get_extra_info("sslcontext") is not None:
+            return
+        if transport.get_protocol() is self and self.is_idle and not self._buffer:
+            switch_protocol(transport, ShortRead(transport, self))
 
     def take_ticket(self) -> Ticket | None:
         ticket, self._ticket = self._ticket, None
