@@ -550,9 +550,10 @@ async def sync_from_store(
     if omissions.errors:  # an extra file may be the only copy of one that was left out
         return plan.summary(sizes, (), [*scan.extra, *displaced.new_names.values()])
     # Also if nothing has changed: a killed run may have left names unflushed.
-    await run_in_thread(durability.flush_directories, map(target.path_of, {n.rpartition("/")[0] for n in stored}))
+    await run_in_thread(durability.flush_directories, map(target.path_of, ["", *stored.keys() - files.keys()]))
     replaced = (await target.try_each(displaced.new_names, displaced.delete)).keys() & plan.type_conflicts
     removed = await target.try_each(reversed(scan.extra), lambda name: scan.extra[name].remove_if_unchanged())
+    await run_in_thread(durability.flush_directories, [(local / n).parent for n in (*removed, *displaced.new_names)])
     return plan.summary(sizes, [*replaced, *(name for name, is_removed in removed.items() if is_removed)])
 
 

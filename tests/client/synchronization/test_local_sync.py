@@ -381,3 +381,19 @@ def test_sync_with_delete_makes_any_random_target_equal_to_the_source(
         blocking.sync_copy(f"{folder}/b", folder, to=other, delete=True)
         other.sync_get(folder, here, delete=True)
     assert contents(here) == contents(source)
+
+
+async def test_directory_is_replaced_only_after_its_moved_files_have_arrived(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
+    await fs.write(f"{folder}/target/a/moved", bytes(1000), parents=True)
+    await fs.mkdir(f"{folder}/target/full")
+    await fs.admin.quotas.set(f"{folder}/target/full", bytes_max=1)
+    (tmp_path / "a").write_bytes(b"a file now")
+    (tmp_path / "full").mkdir()
+    (tmp_path / "full/moved").write_bytes(bytes(1000))
+    await fs.put_tree(tmp_path, f"{folder}/source")
+    for sync, source in ((fs.sync.put, tmp_path), (fs.sync.copy, f"{folder}/source")):
+        with pytest.raises(errors.QuotaExceeded):
+            await sync(source, f"{folder}/target", delete=True)
+        assert await fs.exists(f"{folder}/target/a/moved")
