@@ -105,7 +105,8 @@ class Progress(_Response):
     - ``configuration``: the configuration that the standby lacks.
     - ``lost_etags``: the number of files and versions whose S3 ETag would exceed the metadata limits.
     - ``delayed_settings``: by the names of the settings.
-    - ``copies``: the names of the "bindings", "personal-keys" and "shares" that replicators have created.
+    - ``copies``: the names of the "bindings", "personal-keys" and "shares" that replicators have created. Under
+      "failback", their record of what a failback is to merge, or has preserved.
     - ``own_until``: the standby's revision when its marker got the turn ``own_turn``. Versions up to it are the
       standby's own, such as those of a former source, so that the source may never have had them.
     - ``shared_until``: after a failback, the last revision that this cluster had replicated to its present source. That

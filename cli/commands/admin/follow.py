@@ -9,7 +9,7 @@ import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
@@ -26,7 +26,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.copying.replication import FailedPath, FollowStatus, Lag, Marker, ScheduledRateLimit
+    from raftfs.copying.replication import FailbackChange, FailedPath, FollowStatus, Lag, Marker, ScheduledRateLimit
 
 app = typer.Typer(
     help="""Replicate a cluster asynchronously to a standby cluster or an S3 bucket, and fail over.
@@ -155,6 +155,9 @@ class _Options:
     reseed: bool = False
     delete_before: bool = False
     force: bool = False
+    merge: list[str] | None = None
+    auto_merge: bool = True
+    dry_run: bool = False
     retired_target: str | None = None
 
 
@@ -256,13 +259,37 @@ def failback(
     without: Without = None,
     once: Once = False,
     force: Force = False,
+    merge: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="PATH",
+            help="Also merge the changes at and below this path, even in a bucket. Repeatable.",
+            callback=store_paths.require_plain_paths,
+            show_default=False,
+        ),
+    ] = None,
+    no_auto_merge: Annotated[
+        bool, _flag_option("--no-auto-merge", "Merge only revocations and the paths of --merge.")
+    ] = False,
+    dry_run: Annotated[bool, _flag_option("--dry-run", "List the unreplicated changes, and change nothing.")] = False,
 ) -> None:
     """Make the old source a standby of the promoted cluster.
 
-    This merges the changes and revocations that only the old source has, and then replicates to it. Whatever comes
-    back although one cluster deleted it is listed as NOT merged.
+    This merges the old source's revocations and its unreplicated changes outside buckets, and then replicates to it.
+    Changes in buckets are preserved in a snapshot and listed as NOT merged, because objects can refer to each other.
+    --merge and --dry-run also work after the failback has finished.
     """
-    options = _Options(rates=rate, jobs=jobs, extras=extras, without=without, once=once, force=force)
+    options = _Options(
+        rates=rate,
+        jobs=jobs,
+        extras=extras,
+        without=without,
+        once=once,
+        force=force,
+        merge=merge,
+        auto_merge=not no_auto_merge,
+        dry_run=dry_run,
+    )
     _run("failback", source, _Target(to, credentials), options)
 
 
@@ -445,7 +472,7 @@ async def _run_action(
         )
     standby = _create_target_client(client, target.url, **target.credentials._asdict())
     async with standby:
-        return await _SourceAndStandby(client, standby, has_source).run(action, paths, how, force=options.force)
+        return await _SourceAndStandby(client, standby, has_source).run(action, paths, how, options)
 
 
 def _replicator_arguments(action: _Action, options: _Options) -> dict[str, Any]:
@@ -505,8 +532,9 @@ class _SourceAndStandby:
     target: AsyncClient
     has_source: bool
 
-    async def run(self, action: _Action, paths: list[str], how: dict[str, Any], *, force: bool) -> None:
+    async def run(self, action: _Action, paths: list[str], how: dict[str, Any], options: _Options) -> None:
         from raftfs.copying import replication as following
+        from raftfs.copying.replication.failback.record import require_merged
 
         if action == "status":
             return await self._show_status()
@@ -519,13 +547,37 @@ class _SourceAndStandby:
             return None
         if action in ("restore-withheld", "purge-withheld"):
             return await self._release_withheld(paths, restore=action == "restore-withheld")
+        named = options.merge or []
         if action == "failback":
-            paths = await following.fail_back(self.source, self.target, force=force)
+            choice: dict[str, Any] = {"force": options.force, "merge": named, "auto_merge": options.auto_merge}
+            if options.dry_run:
+                return await self._preview_failback(choice)
+            paths = await following.fail_back(self.source, self.target, **choice, rates=how["rates"], jobs=options.jobs)
         marker = await following.follow(self.source, self.target, paths, **how)
         status = await (self._show_failback(marker) if action == "failback" else self._show_state(marker))
+        require_merged(status, named)
         if how["once"] and (status.failures or (status.progress and status.progress.missing_versions)):
             raise typer.Exit(exit_codes.FAILURE)
         return None
+
+    async def _preview_failback(self, choice: dict[str, Any]) -> None:
+        from raftfs.copying.replication import preview_failback
+
+        printer = output.JsonListPrinter()
+        counts = {"merged": 0, "not_merged": 0}
+
+        def show(change: FailbackChange) -> None:
+            counts["merged" if change.is_merged else "not_merged"] += 1
+            if output.is_json_mode():
+                printer.add([asdict(change)])
+            else:
+                output.print_lines(f"would {'merge' if change.is_merged else 'NOT merge'} {change}")
+
+        await preview_failback(self.source, self.target, show, **choice)
+        if output.is_json_mode():
+            printer.finish(**counts)
+        else:
+            output.print_lines(f"dry run: would merge {counts['merged']} of {plural(sum(counts.values()), 'change')}")
 
     async def _show_failback(self, marker: Marker) -> FollowStatus:
         from raftfs.copying.portable.omissions import Omission

@@ -7,6 +7,7 @@ had, or data that only one cluster has is overwritten.
 """
 
 from raftfs.copying.replication.bandwidth_limit import ScheduledRateLimit
+from raftfs.copying.replication.failback.report import FailbackChange
 from raftfs.copying.replication.history.withheld_restore import restore_withheld
 from raftfs.copying.replication.history.withheld_versions import purge_withheld
 from raftfs.copying.replication.lag import measure_lag
@@ -16,6 +17,7 @@ from raftfs.copying.replication.replication_and_failover import (
     fail_back,
     follow,
     forget_target,
+    preview_failback,
     promote,
     switch_over,
 )
@@ -23,6 +25,7 @@ from raftfs.copying.replication.target import read_status
 from raftfs.models.replication import FailedPath, FollowStatus, Lag, Marker
 
 __all__ = [
+    "FailbackChange",
     "FailedPath",
     "FollowStatus",
     "Lag",
@@ -34,6 +37,7 @@ __all__ = [
     "forget_target",
     "list_left_out",
     "measure_lag",
+    "preview_failback",
     "promote",
     "purge_withheld",
     "read_status",

@@ -98,7 +98,10 @@ def switchover_unfinished_error(request: FollowArgs, source: FollowStatus) -> Un
 
 
 def target_not_empty_error(request: FollowArgs, path: str, *, was_source: bool = False) -> Conflict:
-    back = f"If the target used to be the source, fail back, which merges both sides: {request.failback_command()}. "
+    back = (
+        "If the target used to be the source, fail back, which merges or preserves its changes: "
+        f"{request.failback_command()}. "
+    )
     return Conflict(
         f"the target already contains {path}, which replication would destroy: move it away first. "
         f"{back * was_source}Alternatively, {request.reseed_hint()}"

@@ -14,6 +14,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice
 from raftfs.copying.replication.batch import is_replicated
 from raftfs.copying.replication.extras import ExtrasRequest
+from raftfs.copying.replication.failback.record import with_record
 from raftfs.copying.replication.failures import SkippedFileList
 from raftfs.copying.replication.files.step import undo_unpublished_changes
 from raftfs.copying.replication.source_check import (
@@ -129,7 +130,8 @@ class StandbyReplicationSetup:
         if old is None:
             copied = Copied(extras=extras.for_new_standby(has_format_6=target.has_format_6))
         marker = self._initial_marker(source)
-        await target.commit(marker, is_hidden=has_files, copied=copied, progress=target.with_own_versions(marker))
+        progress = with_record(target.with_own_versions(marker), None)
+        await target.commit(marker, is_hidden=has_files, copied=copied, progress=progress)
         await target.reload_and_verify_marker()
         if target.status.shown != before:  # a client has written in the meantime
             await self._snapshot_old_files(target.status.shown)

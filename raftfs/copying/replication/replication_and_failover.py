@@ -15,9 +15,12 @@ from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.replication import advice, snapshots
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
-from raftfs.copying.replication.batch import normalize_roots
+from raftfs.copying.replication.batch import normalize_roots, outermost_paths
 from raftfs.copying.replication.extras import ExtrasRequest
 from raftfs.copying.replication.failback.access import fingerprint_configuration
+from raftfs.copying.replication.failback.procedure import Failback
+from raftfs.copying.replication.failback.record import Choice, read_choice, require_merged, with_record
+from raftfs.copying.replication.failback.report import FailbackChange
 from raftfs.copying.replication.failures import count_skipped_files
 from raftfs.copying.replication.feed import has_marker_revision
 from raftfs.copying.replication.files.contents import SourceReader
@@ -44,6 +47,7 @@ from raftfs.errors import (
     SnapshotNotFound,
     StorageFull,
     TooLarge,
+    UpgradeUnfinished,
 )
 from raftfs.models.replication import Marker
 
@@ -247,23 +251,110 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
     return marker
 
 
-async def fail_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
+async def fail_back(
+    source: AsyncClient,
+    target: AsyncClient,
+    *,
+    force: bool = False,
+    merge: Iterable[StorePath] = (),
+    auto_merge: bool = True,
+    rates: Sequence[ScheduledRateLimit] = (),
+    jobs: int = _DEFAULT_JOBS,
+) -> list[str]:
     """Make the old source (``target``) a read-only standby of the promoted ``source``, and return the replicated paths.
-    ``follow`` then merges the target's unreplicated changes into the source, which needs ``admin:/`` on both.
+    ``follow`` then merges the target's revocations, and its unreplicated changes outside buckets, into the source. A
+    snapshot preserves the other changes. This needs ``admin:/`` on both clusters.
+
+    - ``merge``: also merge the changes at and below these paths. If the failback has finished, this call merges them
+      itself, with the ``rates`` and ``jobs`` of ``follow``.
+    - ``auto_merge``: if False, merge only revocations and the paths ``merge``.
+
+    The target stores both choices, so they also apply when an interrupted failback is repeated without them.
 
     Raises Conflict unless ``source`` was promoted last and ``target`` is its former source, a restored copy of that
-    cluster, or empty. With ``force``, ``target`` may be any cluster.
+    cluster, or empty. With ``force``, ``target`` may be any cluster. Raises NotFound for an unknown path.
     """
-    promoted, standby = await Standby.load(source), await Standby.load(target)
-    if promoted.status.is_read_only:
-        raise advice.source_not_promoted_error(advice.FollowArgs.from_clients(source, target), promoted.status)
-    await _require_admin(source)
-    await _demote_old_source(promoted, standby, force=force)
+    named = _normalize_named_paths(merge)
+    promoted, standby = await _load_for_failback(source, target, force=force)
+    failback = Failback(promoted, standby)
+    choice = _complete_choice(standby, named, auto_merge=auto_merge)
+    if failback.is_finished:
+        if named:
+            await failback.merge_preserved(SourceReader(target, BandwidthLimiter(rates), jobs), choice)
+            require_merged(standby.status, named)
+        return standby.marker.paths
+    if named:
+        await failback.select(choice)  # rejects a mistyped path before anything changes
+    if not _is_standby(standby):
+        await _demote(promoted, standby, choice)
+    elif choice != read_choice(standby.status):
+        await _reload_and_run_under_lease(standby, lambda: _change_choice(standby, choice))
     return standby.marker.paths
 
 
+async def preview_failback(
+    source: AsyncClient,
+    target: AsyncClient,
+    on_change: Callable[[FailbackChange], object],
+    *,
+    force: bool = False,
+    merge: Iterable[StorePath] = (),
+    auto_merge: bool = True,
+) -> None:
+    """Call ``on_change`` for each unreplicated change of ``target``, with what ``fail_back`` would do with it. After a
+    failback, these are the changes that it has preserved. This writes to neither cluster."""
+    promoted, standby = await _load_for_failback(source, target, force=force)
+    choice = _complete_choice(standby, _normalize_named_paths(merge), auto_merge=auto_merge)
+    await Failback(promoted, standby).preview(choice, on_change)
+
+
+async def _load_for_failback(source: AsyncClient, target: AsyncClient, *, force: bool) -> tuple[Standby, Standby]:
+    promoted = await Standby.load(source)
+    standby = await Standby.load(target)
+    if promoted.status.is_read_only:
+        raise advice.source_not_promoted_error(advice.FollowArgs.from_clients(source, target), promoted.status)
+    await _require_admin(source)
+    await _require_admin(target)
+    await _check_demotion(promoted, standby, force=force)
+    return promoted, standby
+
+
+def _normalize_named_paths(merge: Iterable[StorePath]) -> list[str]:
+    """A string's characters, or an empty path, would name the root and thus merge every bucket."""
+    named = list(merge)
+    if isinstance(merge, str) or "" in named:
+        raise InvalidRequest("specify a list of paths to merge, none of which is empty")
+    return outermost_paths(map(paths.normalize, named))
+
+
+def _complete_choice(old: Standby, named: list[str], *, auto_merge: bool) -> Choice:
+    stored = read_choice(old.status)
+    choice = Choice(named or stored.named, auto_merge and stored.auto_merge)
+    if choice != Choice() and old.status.progress is None:
+        raise UpgradeUnfinished(
+            f"choosing what to merge needs data format 6 on {old.status.cluster_id}: finish its upgrade first"
+        )
+    return choice
+
+
+async def _change_choice(old: Standby, choice: Choice) -> None:
+    if not old.marker.is_returning:
+        raise Conflict("the failback has just ended with its earlier options: repeat this command")
+    await old.commit(old.marker, progress=with_record(old.progress, choice))
+
+
+def _is_standby(cluster: Standby) -> bool:
+    return cluster.status.marker is not None and not cluster.marker.is_promoted
+
+
 async def _demote_old_source(new: Standby, old: Standby, *, force: bool = False) -> None:
-    """Give ``old`` a marker that makes it a standby of ``new``, with a failback merge pending."""
+    await _check_demotion(new, old, force=force)
+    if not _is_standby(old):
+        await _demote(new, old, Choice())
+
+
+async def _check_demotion(new: Standby, old: Standby, *, force: bool) -> None:
+    """Raise Conflict unless ``old`` is a standby of ``new``, or may become one."""
     request, present = advice.FollowArgs.from_clients(new.client, old.client), old.status.marker
     if new.status.cluster_id == old.status.cluster_id:
         raise advice.same_cluster_id_error(new.status.cluster_id)
@@ -277,10 +368,20 @@ async def _demote_old_source(new: Standby, old: Standby, *, force: bool = False)
         raise advice.target_promoted_later_error(request, new.status, old.status)
     if not force and not await _is_old_source(new, old):
         raise advice.not_the_former_source_error(request, new.status, new.marker, old.status)
-    await old.commit(Marker(
-        source=new.status.cluster_id, source_identity=new.status.identity, paths=new.marker.paths,
-        turn=new.marker.turn + 1, is_returning=True,
-    ))  # fmt: skip
+
+
+async def _demote(new: Standby, old: Standby, choice: Choice) -> None:
+    """Give ``old`` a marker that makes it a standby of ``new``, with a failback merge pending. The ``choice`` is part
+    of the same commit, because a waiting replicator starts to merge at once."""
+    marker = Marker(
+        source=new.status.cluster_id,
+        source_identity=new.status.identity,
+        paths=new.marker.paths,
+        turn=new.marker.turn + 1,
+        is_returning=True,
+    )
+    progress = with_record(old.progress, choice)
+    await old.commit(marker, progress=None if progress == old.progress else progress)
 
 
 async def _is_old_source(new: Standby, old: Standby) -> bool:

@@ -20,10 +20,10 @@ from raftfs.copying.replication.batch import outermost_paths, replicated_changes
 from raftfs.copying.replication.configuration import WAITS_FOR_FILES, ConfigurationReplicator
 from raftfs.copying.replication.enrollment import StandbyReplicationSetup
 from raftfs.copying.replication.extras import ExtrasRequest
-from raftfs.copying.replication.failback import deletions as failback_deletions
-from raftfs.copying.replication.failback.access import AccessMerge
-from raftfs.copying.replication.failback.merge import FailbackMerge
+from raftfs.copying.replication.failback.procedure import Failback
+from raftfs.copying.replication.failback.record import read_choice, with_record
 from raftfs.copying.replication.failback.report import FailbackReport
+from raftfs.copying.replication.failback.selection import Selection
 from raftfs.copying.replication.failures import SkippedFileRetrySchedule
 from raftfs.copying.replication.files import replay
 from raftfs.copying.replication.files.contents import SourceReader
@@ -32,16 +32,13 @@ from raftfs.copying.replication.history.versions import VersionReplicator
 from raftfs.copying.replication.lag import periodic_lag_reports, report_lag
 from raftfs.copying.replication.left_out import to_left_out
 from raftfs.copying.replication.lock_matching import ObjectLockMatcher
-from raftfs.copying.replication.source_check import is_marker_source
 from raftfs.copying.replication.target import Standby, read_status
 from raftfs.errors import (
     Conflict,
     Diverged,
-    Forbidden,
     InvalidRequest,
     NoSuchRoute,
     Pruned,
-    SnapshotNotFound,
     StorageFull,
     TooLarge,
     Unavailable,
@@ -49,7 +46,7 @@ from raftfs.errors import (
     UploadNotFound,
 )
 from raftfs.models import SnapshotEntry, WatchEvent
-from raftfs.models.replication import FailedPath, FollowStatus
+from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 
@@ -215,7 +212,7 @@ class Replicator:
         return min((one.revision for one in listed if one.revision >= first), default=None)
 
     async def _run_failback(self) -> None:
-        """Merge the standby's own changes into the source, then reset the standby to their last common tree."""
+        """Merge or preserve the standby's own changes, then reset it to the last tree that both clusters had."""
         reader = self._reader
         target = self._target
         name = target.status.cluster_id
@@ -225,53 +222,38 @@ class Replicator:
         snapshot = await snapshots.snapshot_for_role_change(target.client, "returned", target.status.newest)
         preserved = f"; its snapshot {snapshot} preserves its current state until you delete it" if snapshot else ""
         log.info("merging the changes that only %s has%s", name, preserved)
+        failback = Failback(Standby(reader.source, source), target)
         async with AsyncExitStack() as stack:
             common = None  # the source's revision of the last tree that both clusters had
-            # Otherwise the standby was restored or rebuilt, and everything that it lacks would count as deleted.
-            is_same_cluster = is_marker_source(source.marker, target.status)
-            has_history = False
-            with suppress(Pruned):
-                has_history = is_same_cluster and await feed.has_marker_revision(target.client, source.marker)
-                if has_history:
+            has_history = await failback.has_history()
+            if has_history:
+                with suppress(Pruned):
                     common = await stack.enter_async_context(pinned_revision(reader.source, source.shown))
-            # Credentials are replicated ahead of the files, even if the initial copy was never completed.
-            was_copying = is_same_cluster and source.marker.revision is None and source.marker.turn > 0
-            unmerged = await self._merge_revocations(source, is_continuous=has_history or was_copying)
+            selection = Selection(failback.trees(target.status.newest, common), read_choice(target.status))
+            report = FailbackReport(name)
+            await failback.merge_revocations(selection, report)
             if common is None:
                 log.warning(
                     "the clusters have no common revision: all files of both are kept, including those that one "
                     "of them deleted. Repeat any deletion of files or versions on the promoted cluster"
                 )
-            back = reader._replace(source=target.client)
-            await FailbackMerge(back, target.status.newest, reader.source, common, name).run(self._roots)
+            remainder = await failback.merge_files(reader._replace(source=target.client), selection, report)
             # The standby has the originals of the snapshots that were replicated before the failover.
             at_source = {one.name: one.revision for one in await reader.source.snapshots.list()}
             copies = {one: at_source.get(one, 0) for one in source.copied.snapshots}
             copied = source.copied.model_copy(update={"snapshots": copies})
             marker = target.copy_marker_with(is_returning=False, goal=common)
             progress = target.with_own_versions(marker)
-            progress.unmerged = to_left_out(unmerged)
+            progress.unmerged = to_left_out(report.unmerged)
             progress.copies = {} if source.progress is None else source.progress.copies
             if has_history and source.progress is not None and source.marker.version_cursor is not None:
                 progress.shared_until = source.marker.revision or 0
                 lacking = [*(source.failures or ()), *source.progress.missing_versions]
                 progress.unshared = outermost_paths([*source.progress.uncompared, *(one.path for one in lacking)])
-            await target.commit(marker, is_hidden=True, copied=copied, progress=progress)
+            await target.commit(marker, is_hidden=True, copied=copied, progress=with_record(progress, remainder))
             await replay.update_standby_by_full_diff(reader, target, common)
             await self._versions.start()
-        with suppress(SnapshotNotFound, Forbidden):
-            await reader.source.snapshots.delete(snapshots.role_snapshot_name("promoted", source.shown))
-
-    async def _merge_revocations(self, source: FollowStatus, *, is_continuous: bool) -> Omissions:
-        """Repeat on the source what the standby has revoked, and return what comes back nevertheless."""
-        promoted = self._reader.source
-        returning = self._target.client
-        report = FailbackReport(self._target.status.cluster_id)
-        await AccessMerge(promoted, source, report, is_continuous=is_continuous).run(returning, self._roots)
-        if is_continuous:
-            await failback_deletions.report_deleted_versions(returning, promoted, source, report)
-            await failback_deletions.report_deleted_snapshots(returning, promoted, source, report)
-        return report.unmerged
+        await failback.release_common_tree(remainder)
 
     async def _catch_up_by_tree_diff(self) -> None:
         """Update the standby by comparing whole trees: to the revision that an interrupted update was aiming for, or

@@ -12,6 +12,7 @@ from typing import Final
 from blake3 import blake3
 
 from raftfs.client import AsyncClient
+from raftfs.common.buckets import is_bucket_path
 from raftfs.copying.portable.configuration import (
     ACCESS_SECTIONS,
     NOUNS,
@@ -26,6 +27,7 @@ from raftfs.copying.portable.configuration_writer import apply_changes
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.replication.extras import ACCESS_POLICIES, extra_of
 from raftfs.copying.replication.failback.report import FailbackReport
+from raftfs.copying.replication.failback.selection import Selection
 from raftfs.copying.replication.snapshots import role_snapshot_name
 from raftfs.errors import Conflict, Forbidden, InvalidRequest, NotFound
 from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, Section, TokenRecord
@@ -38,6 +40,7 @@ _LOCAL_FIELDS: Final = frozenset({"last_used_ms", "owner", "ancestors", "suspend
 _DIFFERS: Final = "it differs on {}, and the other cluster's replaces it: repeat any revocation there"
 _ADDED: Final = "{} lacks it and now gets it: if it was revoked or deleted there, do so on the other cluster too"
 _ONLY_OLD: Final = "only {} has it, where it stays valid: revoke it there, or create it on the other cluster"
+_STAYS: Final = "{} deleted its directory, which stays: if it should end anyway, remove it on the other cluster"
 _NOT_MERGED: Final = "its change on {} could not be merged ({}): repeat it on the other cluster"
 
 
@@ -76,14 +79,16 @@ _ROUNDS: Final[tuple[Callable[[Change], bool], ...]] = (
 
 
 class AccessMerge:
-    """Merges into the cluster ``promoted``, which has this ``status``. In each ``Change``, ``old`` is its record, and
+    """Merges into the promoted cluster, which has this ``status``. In each ``Change``, ``old`` is its record, and
     ``new`` that of the old source. ``is_continuous``: the old source still has all that it had replicated, so it lacks
-    only what it has deleted."""
+    only what it has deleted. ``dry_run``: only report."""
 
     def __init__(
-        self, promoted: AsyncClient, status: FollowStatus, report: FailbackReport, *, is_continuous: bool
+        self, selection: Selection, status: FollowStatus, report: FailbackReport, *, is_continuous: bool, dry_run: bool
     ) -> None:
-        self._promoted = promoted
+        self._selection = selection
+        self._promoted = selection.trees.promoted
+        self._dry_run = dry_run
         self._status = status
         self._report = report
         self._is_continuous = is_continuous
@@ -100,7 +105,7 @@ class AccessMerge:
             changes = [one for one in compare(theirs, ours) if is_in_round(one)]
             for change in changes:
                 await self._merge(change, theirs, ours)
-            if changes:
+            if changes and not self._dry_run:
                 ours = await _read(self._promoted, roots)
         if ignores_public_acls(theirs) and not ignores_public_acls(ours) and "settings" in self._status.copied.extras:
             self._report.add(NOUNS["settings"], _DIFFERS.format(self._report.name), "ignore_public_acls")
@@ -116,7 +121,9 @@ class AccessMerge:
         elif self._is_copy(change) and change.section in ACCESS_SECTIONS:
             if _fingerprint(change.new) in (base, _fingerprint(change.old)):  # the old source has not changed it
                 return
-            if self._is_continuous and _fingerprint(change.old) == base and _is_importable(change, theirs, ours):
+            if await self._follows_from_unmerged_deletion(change):
+                self._note(change, _STAYS)
+            elif self._is_continuous and _fingerprint(change.old) == base and _is_importable(change, theirs, ours):
                 await self._apply(change._replace(new=_for_promoted_cluster(change)), "changed")
             else:
                 await self._merge_conflict(change, ours, has_base=base is not None)
@@ -124,6 +131,9 @@ class AccessMerge:
     async def _merge_removal(self, change: Change, base: str | None, *, is_known: bool) -> None:
         is_new = base is None and change.section in self._base  # it was created after the promotion
         if is_new or not self._is_copy(change):
+            return
+        if await self._follows_from_unmerged_deletion(change):
+            self._note(change, _STAYS)
             return
         is_unchanged = _fingerprint(change.old) == base
         if change.section in ACCESS_SECTIONS:
@@ -137,6 +147,19 @@ class AccessMerge:
         else:
             self._note(change, _ADDED)
 
+    async def _follows_from_unmerged_deletion(self, change: Change) -> bool:
+        """Deleting a directory removes its rules and quota, and a bucket's policy and ACL. That is no revocation."""
+        if change.section not in ("public_shares", "rules", "quotas"):
+            return False
+        path = change.old.path
+        if await self._selection.merges(path):
+            return False
+        if change.section == "public_shares" and not (
+            is_bucket_path(path) and await self._selection.is_in_bucket(path)
+        ):
+            return False
+        return await self._selection.trees.was_deleted(path)
+
     async def _merge_conflict(self, change: Change, ours: Configuration, *, has_base: bool) -> None:
         """Either cluster may have changed the record. A key stays disabled, and a detached policy stays detached."""
         self._note(change, _DIFFERS)
@@ -146,22 +169,22 @@ class AccessMerge:
         is_user = change.old.policies is not None
         try:
             if change.new.disabled and not change.old.disabled:
-                if is_user:
-                    await admin.users.set(change.key, enabled=False)
-                else:
-                    await admin.service_accounts.set(change.key, enabled=False)
+                keys = admin.users if is_user else admin.service_accounts
+                if not self._dry_run:
+                    await keys.set(change.key, enabled=False)
                 self._report.merged("disabled", NOUNS["tokens"], change.label)
             if is_user and has_base:
                 policies = _stricter_policies(change.old, change.new, ours)
                 if policies != {*change.old.policies}:
-                    await admin.users.set(change.key, policies=sorted(policies))
+                    if not self._dry_run:
+                        await admin.users.set(change.key, policies=sorted(policies))
                     self._report.merged("restricted", NOUNS["tokens"], change.label)
         except (Conflict, Forbidden, InvalidRequest, NotFound) as error:
             self._note(change, _NOT_MERGED, error.detail)
 
     async def _apply(self, change: Change, verb: str) -> None:
         rejections = Omissions()
-        if change in await apply_changes(self._promoted, [change], rejections):
+        if self._dry_run or change in await apply_changes(self._promoted, [change], rejections):
             self._report.merged(verb, NOUNS[change.section], change.label)
         else:
             self._note(change, _NOT_MERGED, next((one.reason for one in rejections), "the failback uses this token"))

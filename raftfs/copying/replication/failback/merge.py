@@ -8,21 +8,22 @@ from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from typing import Final
 
-from blake3 import blake3
-
-from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.chunk_lists import chunks_with_offsets
+from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.http.uploading.private_uploads import Renewer
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.common import buckets, paths
 from raftfs.common.disk.file_attributes import undo_inherited
+from raftfs.common.net.tokens import public_share_name
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.copying.backup.locks import add_protection
+from raftfs.copying.replication.failback.restrictions import added_restrictions
+from raftfs.copying.replication.failback.selection import Selection, top_level_path
+from raftfs.copying.replication.failback.trees import has_become_private, is_same_ignoring_chunking, is_untouched
 from raftfs.copying.replication.failures import path_too_long_message
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
-from raftfs.copying.replication.files.etags import is_same_except_etag, with_etag_of
+from raftfs.copying.replication.files.etags import is_same_except_etag
 from raftfs.copying.replication.target import has_format_6, read_status
 from raftfs.errors import (
     AlreadyExists,
@@ -45,66 +46,94 @@ _MERGE_GROUP_FILES: Final = 100
 _CONCURRENT_CHANGE_ERRORS: Final = (PreconditionFailed, AlreadyExists, IsADirectory, NotADirectory)
 
 
-def _has_become_private(new: TreeEntry, old: TreeEntry) -> bool:
-    return old.public and not new.public
-
-
 def _is_unchanged(new: TreeEntry, old: TreeEntry) -> bool:
-    return is_same_except_etag(new, old) and not _has_become_private(new, old)
+    return is_same_except_etag(new, old) and not has_become_private(new, old)
 
 
 class FailbackMerge:
-    """Merges the old source's tree at ``revision`` into the cluster ``promoted``. Clients keep writing to ``promoted``,
-    so every change is conditional. ``common`` is its revision with the last tree that both clusters had; if that is
-    unknown (None), nothing is removed or replaced. ``name`` is added to the file names of conflict copies."""
+    """Merges the selected changes. Clients keep writing to the promoted cluster, so every change is conditional.
+    Without a common tree, nothing is removed or replaced. ``name`` is added to the file names of conflict copies.
 
-    def __init__(
-        self,
-        reader: SourceReader,
-        revision: StoreRevision,
-        promoted: AsyncClient,
-        common: StoreRevision | None,
-        name: str,
-    ) -> None:
-        self._reader, self._promoted, self._name = reader, promoted, name
-        self._old_tree = RemoteTree(reader.source, revision)
-        self._common = None if common is None else RemoteTree(promoted, common)
+    - ``unmerged``: the top-level paths that may have changes left.
+    - ``incomplete``: the named paths in which something could not be merged.
+    """
+
+    def __init__(self, reader: SourceReader, selection: Selection, name: str) -> None:
+        self._reader = reader
+        self._selection = selection
+        self._name = name
+        self._trees = selection.trees
+        self._old_tree, self._common, self._promoted = selection.trees
         self._keeps_authors = False
         self._has_format_6 = False
         self._checked_buckets = set[str]()
+        self.unmerged = set[str]()
+        self.incomplete = set[str]()
 
     async def run(self, roots: Sequence[str]) -> None:
         self._keeps_authors = (await read_status(self._promoted)).identity is not None  # needs format 5
         self._has_format_6 = await has_format_6(self._promoted)
         for root in roots:
-            base = self._common or RemoteTree(self._promoted, await self._promoted.revision())
-            files: list[EntryDiff] = []
-            made_private: list[TreeEntry] = []  # applied last, because a new revision would look like a conflict
-            async with aclosing(diff_trees(self._old_tree, base, root, _is_unchanged)) as found:
-                async for new, old, revision in found:
-                    either = new or old
-                    assert either is not None
-                    if reason := path_too_long_message(either.path):
-                        self._log_skipped(either.path, reason)
+            await self._merge_tree(root)
+
+    async def _merge_tree(self, root: str) -> None:
+        base = self._common or await self._trees.current()
+        files: list[EntryDiff] = []
+        made_private: list[TreeEntry] = []  # applied last, because a merged file is private anyway
+        async with aclosing(diff_trees(self._old_tree, base, root, _is_unchanged)) as found:
+            async for new, old, revision in found:
+                either = new or old
+                assert either is not None
+                if reason := path_too_long_message(either.path):
+                    if await self._selects(either.path):
+                        self._skip(either.path, reason)
+                    continue
+                if new is None:
+                    await self._merge_removal(either.path)
+                    continue
+                if old is not None and has_become_private(new, old):
+                    made_private.append(old)
+                    if is_same_except_etag(new, old):
                         continue
-                    if new is not None and old is not None and _has_become_private(new, old):
-                        made_private.append(old)
-                        if is_same_except_etag(new, old):
-                            continue
-                    if new is None:
-                        assert old is not None
-                        await self._merge_removal(old.path)
-                        continue
+                common = old if self._common else None
+                if new.type == "directory":
+                    await self._visit_directory(new, common)
+                elif await self._selects(new.path):
                     await self._warn_of_deleted_bucket(new.path)
-                    if new.type == "directory":
-                        await self._merge_directory(new, old if self._common else None)
-                    else:
-                        files.append(EntryDiff(new, old if self._common else None, revision))
-                    if len(files) >= _MERGE_GROUP_FILES:
-                        await for_each(files, self._merge_file, self._reader.jobs)
-                        files.clear()
-            await for_each(files, self._merge_file, self._reader.jobs)
+                    files.append(EntryDiff(new, common, revision))
+                if len(files) >= _MERGE_GROUP_FILES:
+                    await for_each(files, self._merge_file, self._reader.jobs)
+                    files.clear()
+        await for_each(files, self._merge_file, self._reader.jobs)
+        if self._selection.remainder is None:  # revocations are merged only once
             await for_each(made_private, self._make_private, self._reader.jobs)
+
+    async def _selects(self, path: str) -> bool:
+        """Return True if the change at a path is to be merged, and otherwise take note of it."""
+        if await self._selection.merges(path):
+            return True
+        if self._selection.is_pending(path):
+            self.unmerged.add(top_level_path(path))
+        return False
+
+    async def _visit_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
+        is_selected = await self._selects(new.path)
+        if not is_selected and self._selection.leads_to_named_path(new.path):  # a new bucket needs its settings
+            is_selected = not await self._promoted.exists(new.path)
+        if is_selected:
+            await self._warn_of_deleted_bucket(new.path)
+            await self._merge_directory(new, old)
+        if self._selection.remainder is None and self._has_format_6 and buckets.is_bucket_path(new.path):
+            await self._restrict_public_access(new, old)
+
+    async def _restrict_public_access(self, new: TreeEntry, old: TreeEntry | None) -> None:
+        present = await (await self._trees.current()).entry(new.path)
+        if present is None or not (settings := added_restrictions(new, old, present)):
+            return
+        txn = Transaction()
+        txn.configure_bucket(new.path, if_match=present.revision, **settings)  # the replicator retries a conflict
+        await self._commit(txn, new.author)
+        log.warning("%s restricted public access to %s: did so on the other cluster too", self._name, new.path)
 
     async def _commit(self, txn: Transaction, author: Author | TreeAuthor | None) -> TransactionResult:
         if self._keeps_authors:
@@ -123,12 +152,13 @@ class FailbackMerge:
                 return version.ended_by
         return None
 
-    def _log_skipped(self, path: str, reason: str) -> None:
+    def _skip(self, path: str, reason: str) -> None:
+        for named in self._selection.named:
+            if paths.is_inside(path, named):
+                self.incomplete.add(named)
+                self.unmerged.add(top_level_path(path))
         snapshot = f"returned-at-r{self._old_tree.revision}"
         log.error("%s is NOT merged, and is kept only in the snapshot %s of %s: %s", path, snapshot, self._name, reason)
-
-    async def _current_tree(self) -> RemoteTree:
-        return RemoteTree(self._promoted, await self._promoted.revision())
 
     async def _warn_of_deleted_bucket(self, path: str) -> None:
         """Unreplicated writes are never dropped, even if that brings back the directory that they were made in."""
@@ -146,7 +176,7 @@ class FailbackMerge:
 
     async def _make_private(self, entry: TreeEntry) -> None:
         """Revoke public access to an entry, unless the promoted cluster has replaced its data since."""
-        present = await (await self._current_tree()).entry(entry.path)
+        present = await (await self._trees.current()).entry(entry.path)
         if present is None or not present.public or (present.type, present.chunks) != (entry.type, entry.chunks):
             return
         with suppress(NotFound, NotADirectory):
@@ -157,22 +187,45 @@ class FailbackMerge:
         """Remove what the old source removed, except entries that the promoted cluster has changed or added."""
         if self._common is None:
             return
-        directories, removed = [], 0
+        is_selected = await self._selects(path)
+        if not is_selected and not self._selection.leads_to_named_path(path):
+            return
+        directories = []
+        removed = 0
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
                 if path_too_long_message(entry.path):  # it remains, like a file that the promoted cluster has changed
                     continue
+                if not await self._selects(entry.path):
+                    continue
                 if entry.type == "directory":
                     directories.append(entry.path)
-                    continue
-                with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):
-                    await self._remove(RemoveOperation(path=entry.path, type="file", if_match=entry.revision))
+                elif await self._remove_if_untouched(entry):
                     removed += 1
         for directory in reversed(directories):
             with suppress(NotFound, NotADirectory, DirectoryNotEmpty, ObjectLocked):
                 await self._remove(RemoveOperation(path=directory, type="directory"))
-        note = ", keeping those that have changed since" if await (await self._current_tree()).entry(path) else ""
+        remains = await (await self._trees.current()).entry(path) is not None
+        if not remains and self._selection.remainder is not None and path in directories:
+            await self._end_public_access(path)
+        note = ", keeping those that have changed since" if remains and is_selected else ""
         log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, note)
+
+    async def _remove_if_untouched(self, common: TreeEntry) -> bool:
+        present = await (await self._trees.current()).entry(common.path) if common.public else common
+        if present is not None and is_untouched(present, common):
+            with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):
+                await self._remove(RemoveOperation(path=common.path, type="file", if_match=present.revision))
+                return True
+        return False
+
+    async def _end_public_access(self, path: str) -> None:
+        """The failback has left a deleted bucket its policy and ACL, which a new directory would inherit."""
+        if not buckets.is_bucket_path(path) or not await self._selection.is_in_bucket(path):
+            return
+        await self._promoted.buckets.set_policy(path[1:], None)
+        with suppress(NotFound):
+            await self._promoted.shares.delete(public_share_name(path))
 
     async def _merge_directory(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Create the directory and merge its metadata. If both clusters changed a key, the promoted cluster wins."""
@@ -207,17 +260,13 @@ class FailbackMerge:
                 txn.configure_bucket(new.path, **{name: buckets.decode_setting(new.metadata, name)})
                 await self._commit(txn, new.author)
             except (buckets.MalformedSetting, InvalidRequest, ObjectLocked) as error:
-                self._log_skipped(f"the setting {name} of {new.path}", str(error))
+                self._skip(new.path, f"its setting {name} was rejected: {error}")
 
     async def _merge_file(self, difference: EntryDiff) -> None:
         new, old, _ = difference
         assert new is not None
         try:
-            if (
-                old is not None
-                and self._common is not None
-                and await self._is_same_ignoring_chunking(new, self._common, old)
-            ):
+            if old is not None and self._common is not None and await is_same_ignoring_chunking(new, self._common, old):
                 return
             is_new_version = self._has_format_6 and (old is None or old.version_id != new.version_id)
             version_id = new.version_id if is_new_version else None
@@ -229,18 +278,18 @@ class FailbackMerge:
                 except _CONCURRENT_CHANGE_ERRORS:
                     pass
         except (*UNREADABLE_ERRORS, InvalidPath) as error:  # the name of a conflict copy can be too long
-            self._log_skipped(new.path, error.detail)
+            self._skip(new.path, error.detail)
 
     async def _write_file_or_conflict_copy(self, new: TreeEntry, old: TreeEntry | None, version_id: str | None) -> None:
         """Write a file at its own path, or as a conflict copy if the promoted cluster has changed that path too."""
-        now = await self._current_tree()
+        now = await self._trees.current()
         for number in itertools.count():
             path = await self._choose_destination_path(now, new.path, number)
             theirs = await now.entry(path)
-            if theirs is not None and await self._is_same_ignoring_chunking(new, now, theirs):
+            if theirs is not None and await is_same_ignoring_chunking(new, now, theirs):
                 return
             expected = old if path == new.path else None
-            if (theirs and theirs.revision) == (expected and expected.revision):
+            if is_untouched(theirs, expected):
                 break
         reused = theirs if path == new.path else None
         renewer = Renewer(now.client._transport)
@@ -289,19 +338,3 @@ class FailbackMerge:
 
     def _conflict_name(self, path: str, number: int) -> str:
         return paths.with_name_suffix(path, self._name if number == 1 else f"{self._name} {number}") if number else path
-
-    async def _is_same_ignoring_chunking(self, new: TreeEntry, tree: RemoteTree, theirs: TreeEntry) -> bool:
-        """Return True if two files differ at most in their chunk boundaries."""
-        if is_same_except_etag(new, theirs):
-            return True
-        new = with_etag_of(new, theirs)
-        if (new.type, new.size, new.content_type, new.metadata) != (
-            theirs.type, theirs.size, theirs.content_type, theirs.metadata,
-        ) or [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:  # fmt: skip
-            return False
-        for chunk in chunks_with_offsets(new.chunks):
-            stop = chunk.start + chunk.length
-            data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, revision=tree.revision)
-            if blake3(data).hexdigest() != chunk.digest:
-                return False
-        return True
