@@ -155,7 +155,13 @@ class VersionComparison:
     def _find_surplus(self, original: KeyHistory, copy: KeyHistory) -> list[StoredVersion]:
         matches = match_versions(self._records_for(original, copy), copy.versions)
         matched = {one.position for one in matches if one is not None}
-        return [one for one in copy.versions if one.position not in matched and not one.record.is_current]
+        surplus = [one for one in copy.versions if one.position not in matched and not one.record.is_current]
+        if len(surplus) >= 2 and surplus[-2:] == copy.versions[-2:]:
+            version, newest = surplus[-2:]
+            if newest.record.is_marker and not version.record.is_marker and self._is_own(version):
+                # A failback has removed an unmerged file. Without this marker, that would be the key's latest version.
+                surplus.pop()
+        return surplus
 
     def _is_own(self, version: StoredVersion) -> bool:
         """Return True if the source may never have had a version, so that lacking it is no sign of a deletion."""
