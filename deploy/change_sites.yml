@@ -7,6 +7,9 @@
 #   ansible-playbook -i inventories/example-second-site change_sites.yml -e raftfs_change_to=files-b
 #   ansible-playbook -i inventories/example-second-site change_sites.yml -e raftfs_change_to=files
 #
+# A failback changes no object in a bucket. --check lists the former source's unreplicated changes, and
+# -e raftfs_failback_merge=/PATH merges some, also afterwards (docs/operations/replication.md).
+#
 # The playbook runs on the first host in raftfs_replicators. Use --limit to choose another.
 
 - name: Validate the inventory

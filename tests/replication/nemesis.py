@@ -48,6 +48,7 @@ TRANSIENT_ERRORS = (
     errors.BadAnswer,
 )
 RECOVERY_S_MAX = 240
+BUCKET = "/bucket"
 
 
 class SiteNetwork:
@@ -104,7 +105,8 @@ class Site:
             tasks.create_task(asyncio.sleep(seconds))
 
     async def write_once(self) -> None:
-        path = f"/once/{self.name}{next(self._numbers)}"
+        number = next(self._numbers)
+        path = f"{BUCKET if number % 2 else '/once'}/{self.name}{number}"
         with suppress(*TRANSIENT_ERRORS):
             await self.client.write(path, path.encode(), parents=True)
             self.acknowledged[path] = path.encode()
@@ -136,12 +138,14 @@ class TwoSiteRun:
     def __init__(self, network: NamespaceNetwork, directory: Path, rng: random.Random, program: Sequence[str]) -> None:
         self._network, self._directory, self._rng, self._program = network, directory, rng, program
         self._replicators = {}
+        self._unreplicated_objects: dict[str, set[str]] = {}  # by the site that acknowledged them
         self.counts = Counter()
 
     async def fail_over_and_back(self, a: Site, b: Site, seconds: float) -> None:
         for site in (a, b):
             await site.heal()
             await site.client.cluster_configure({"history_versions": limits.HISTORY_VERSIONS_MAX})
+        await a.client.buckets.create(BUCKET[1:])
         await a.client.write("/large", self._rng.randbytes(limits.CHUNK_BYTES + 9))
         for first in (0, 600):
             async with a.client.transaction() as txn:
@@ -153,9 +157,17 @@ class TwoSiteRun:
         await b.client.copy("/c", "/many")
         await b.client.remove("/many", recursive=True)
         await self._replicate_and_fail_over(b, a, seconds, ["--back"])
-        await self._run_follow("--from", a.urls, "--to", b.urls, "--back", "--once")
+        await self._run("follow", "--from", a.urls, "--to", b.urls, "--back", "--once")
+        objects = await read_tree(a.client, [BUCKET])
+        for unreplicated in self._unreplicated_objects.values():
+            assert unreplicated.isdisjoint(objects), "a failback has changed a bucket"
+        await self._run("replicate", "failback", "--from", a.urls, "--to", b.urls, "--merge", BUCKET, "--once")
         found = await read_tree(a.client)
         assert found == await read_tree(b.client), "the sites differ in the end"
+        for snapshot in await a.client.snapshots.list():  # what the first failback has preserved was never merged
+            if snapshot.name.startswith("returned-at-"):
+                preserved = await read_tree(a.client, [BUCKET], snapshot.revision)
+                found |= {path: preserved[path] for path in self._unreplicated_objects[a.name] & preserved.keys()}
         lost = [path for path, data in (a.acknowledged | b.acknowledged).items() if found.get(path, [0])[-1] != data]
         assert not lost, f"acknowledged writes are lost: {lost[:5]}"
         self.counts["acknowledged"] = len(a.acknowledged) + len(b.acknowledged)
@@ -182,7 +194,7 @@ class TwoSiteRun:
                 await asyncio.sleep(0.1)
             for task in working:
                 task.cancel()
-        output = json.loads(await self._run_follow("--to", target.urls, "--promote", "--json"))
+        output = json.loads(await self._run("follow", "--to", target.urls, "--promote", "--json"))
         self._network.remove_drop_rules(cut)
         for process in self._replicators.values():
             assert await asyncio.to_thread(process.wait_gone, RECOVERY_S_MAX), (
@@ -190,7 +202,9 @@ class TwoSiteRun:
             )
         expected = await read_tree(source.client, revision=output["revision"])
         assert await read_tree(target.client) == expected, "the promoted target is not what it has said"
-        assert source.acknowledged.keys() - expected.keys(), "the link was cut in vain"
+        unreplicated = source.acknowledged.keys() - expected.keys()
+        self._unreplicated_objects[source.name] = {path for path in unreplicated if path.startswith(BUCKET)}
+        assert self._unreplicated_objects[source.name], "the link was cut in vain"
         await checker.check()
         await target.write_once()
         self.counts += Counter({"markers compared": len(checker.seen), "looks while hidden": checker.times_hidden})
@@ -218,8 +232,8 @@ class TwoSiteRun:
             ["follow", *words], log=self._directory / f"{host}.log", exit_pipe=None, program=program
         )
 
-    async def _run_follow(self, *words: str) -> bytes:
-        command = [*self._program, "follow", *words]
+    async def _run(self, *words: str) -> bytes:
+        command = [*self._program, *words]
         with (self._directory / "commands.log").open("a") as log:
             process = await asyncio.create_subprocess_exec(*command, stdout=-1, stderr=log, env=raftfs_environment())
         try:
@@ -227,7 +241,7 @@ class TwoSiteRun:
         finally:
             with suppress(ProcessLookupError):
                 process.kill()
-        assert process.returncode == 0, f"follow {' '.join(words)} has failed"
+        assert process.returncode == 0, f"{' '.join(words)} has failed"
         return output
 
     async def _inject_replication_faults(

@@ -105,8 +105,13 @@ async def _fail_back(trial: Scenario, first: ManagedCluster, second: ManagedClus
     await asyncio.to_thread(trial.fleet.boot, [_FIRST])
     await first.wait_healthy()
     expect_output(await second.play("doctor.yml", must_fail=True), "run change_sites.yml -e raftfs_change_to=site-b")
-    await second.play("change_sites.yml", variables={"raftfs_change_to": second.cluster_id})
+    failback = {"raftfs_change_to": second.cluster_id, "raftfs_failback_auto_merge": False}
+    preview = await second.play("change_sites.yml", "--check", variables=failback)
+    expect_output(preview, f"would NOT merge the file {_TOP}/last")
+    expect_output(await second.play("change_sites.yml", variables=failback), "NOT merged: 1 unreplicated change")
     await _expect_replication(trial, second, first, "returned")
+    await _expect_file(second, "last", None)
+    await second.play("change_sites.yml", variables=failback | {"raftfs_failback_merge": [f"{_TOP}/last"]})
     await second.play("change_sites.yml", "--limit", _REPLICATOR, variables={"raftfs_change_to": first.cluster_id})
     await _expect_replication(trial, first, second, "changed")
     for site in (first, second):

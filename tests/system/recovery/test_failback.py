@@ -125,7 +125,7 @@ def test_a_directory_is_a_bucket_if_either_site_created_or_wrote_it_through_s3(s
     old = sites.key.client(sites.old.url_of("s3"))
     new = sites.key.client(sites.new.url_of("s3"))
     with sites.old.client() as root, sites.new.client() as promoted:
-        creator = AccessKey("creator", root.token_create("creator", ["create-bucket:/"], s3=True))
+        creator = AccessKey("creator", root.token_create("creator", ["create-bucket,list:/"], s3=True))
         creator.client(sites.old.url_of("s3")).create_bucket(Bucket="created")
         for name in names[2:]:  # like the buckets of release 0.4.0, these have no mark
             root.write(f"/{name}/file", b"", parents=True)

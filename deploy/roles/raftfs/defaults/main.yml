@@ -98,4 +98,6 @@ raftfs_follow_lag_s_max: 300
 raftfs_promote: ""
 raftfs_promote_anyway: false
 raftfs_change_to: ""
+raftfs_failback_merge: []
+raftfs_failback_auto_merge: true
 raftfs_rehearsal_file: "{{ raftfs_follow_paths[0].rstrip('/') }}/.raftfs-rehearsal"

@@ -494,6 +494,16 @@ argument_specs:
         type: str
         default: ""
         description: Required by change_sites.yml. ID of the cluster that should accept writes.
+      raftfs_failback_merge:
+        type: list
+        elements: str
+        default: []
+        description: >-
+          Paths whose unreplicated changes a failback merges, even in buckets. This also works after the failback.
+      raftfs_failback_auto_merge:
+        type: bool
+        default: true
+        description: If false, a failback merges only revocations and the paths in raftfs_failback_merge.
       raftfs_rehearsal_file:
         type: str
         default: .raftfs-rehearsal in the first of raftfs_follow_paths

@@ -6,8 +6,6 @@
     raftfs_old: "{{ 'there' if raftfs_new == 'here' else 'here' }}"
     raftfs_forth: "{{ [raftfs_command, 'follow'] + raftfs_sites[raftfs_old] | raftfs_site_words('from', raftfs_tls_on_machine)
       + raftfs_sites[raftfs_new] | raftfs_site_words('to', raftfs_tls_on_machine) }}"
-    raftfs_back: "{{ [raftfs_command, 'follow'] + raftfs_sites[raftfs_new] | raftfs_site_words('from', raftfs_tls_on_machine)
-      + raftfs_sites[raftfs_old] | raftfs_site_words('to', raftfs_tls_on_machine) }}"
   when: raftfs_pair.source != raftfs_new
   block:
     - name: Let the standby catch up while the source still accepts writes
@@ -28,15 +26,9 @@
         raftfs_promotions: "{{ raftfs_promotions | default([]) + [{'start': raftfs_promoted.start, 'end': raftfs_promoted.end}] }}"
       when: raftfs_promoted is not skipped
 
-    - name: Turn the former source into the standby
-      ansible.builtin.command:
-        argv: "{{ ['timeout', raftfs_settle_s_max | string] + raftfs_back + ['--back', '--once'] + raftfs_follow_options }}"
-      register: raftfs_returned
-      changed_when: true
-
-    - name: Show the result
-      ansible.builtin.debug:
-        msg: "{{ raftfs_returned.stderr_lines + raftfs_returned.stdout_lines }}"
+- name: Fail back, or merge what the failback has preserved
+  ansible.builtin.import_tasks: failback.yml
+  when: raftfs_pair.source != raftfs_new or raftfs_failback_merge | length > 0
 
 - name: Get the new replication state of both sites
   ansible.builtin.import_tasks: sites.yml

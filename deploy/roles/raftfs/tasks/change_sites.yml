@@ -32,6 +32,10 @@
       changed_when: true
       when: ansible_check_mode and raftfs_pair.source != raftfs_new
 
+    - name: Preview the failback
+      ansible.builtin.import_tasks: failback.yml
+      when: ansible_check_mode and raftfs_pair[raftfs_new].status.is_promoted | default(false)
+
     - name: Switch over to the other site
       ansible.builtin.include_tasks: change.yml
       when: not ansible_check_mode

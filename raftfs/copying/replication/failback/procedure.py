@@ -75,6 +75,8 @@ class Failback:
         if not self.is_finished:
             trees = self.trees(self._old.status.newest, await self._find_common_revision())
         elif remainder := read_remainder(self._old.status):
+            if not choice.named and not await _has_snapshot(self._old, remainder.returned):
+                return None  # the operator has discarded the changes
             await self._require_snapshots(remainder)
             trees = self.trees(remainder.returned, remainder.common)
         else:
