@@ -242,3 +242,31 @@ async def test_changes_are_neither_dropped_nor_merged_without_their_snapshots(si
         await site.snapshots.delete(snapshot.name)
         with pytest.raises(errors.Conflict, match=f"{snapshot.name}.* was deleted"):
             await fail_back(b, a, merge=["/bucket"])
+
+
+async def test_a_directory_that_a_file_has_replaced_keeps_its_quota(sites):
+    a, b = sites
+    await a.buckets.create("bucket")
+    await a.write("/bucket/d/e/f", b"common", parents=True)
+    await a.admin.quotas.set("/bucket/d/e", files_max=10)
+    await catch_up(sites, extras=["quotas"])
+    await promote(b)
+    await a.remove("/bucket/d", recursive=True)
+    await a.write("/bucket/d", b"late")
+    await finish_failback(b, a)
+    assert (await b.admin.quotas.show("/bucket/d/e")).files_max == 10
+    await finish_failback(b, a, merge=["/bucket/d"])
+    assert await read_files(b) == {"/bucket/d": b"late"}
+
+
+async def test_a_new_bucket_with_locked_objects_does_not_stop_the_failback(sites):
+    a, b = sites
+    await catch_up(sites)
+    await promote(b)
+    await a.buckets.create("vault", object_lock=True)
+    await a.admin.retention.enable("/vault", mode="compliance", days=1)
+    await a.write("/vault/f", b"locked")
+    await finish_failback(b, a)
+    assert await read_files(a) == await read_files(b) == {}
+    await finish_failback(b, a, merge=["/vault"])
+    assert await read_files(a) == await read_files(b) == {"/vault/f": b"locked"}

@@ -213,7 +213,7 @@ async def test_failback_merges_locks_and_is_not_stopped_by_them(clusters):
     await source.write("/new/f", b"new")
     await enable(target, "/e")
     await target.set_legal_hold("/e/f", True)
-    await fail_back(target, source)
+    await fail_back(target, source, merge=["/"])
     await catch_up((target, source))
     assert await read_files(source) == await read_files(target)
     assert list(await locks(target)) == [("/e/f", b"/e/f"), ("/worm/late", b"late")]

@@ -112,7 +112,7 @@ async def test_failback_merges_version_ids_and_bucket_settings(sites):
     unreplicated = await old.write("/docs/plan", b"only here")
     await old.set_bucket("docs", tags={"team": "b"})
     await promote(new)
-    await fail_back(new, old)
+    await fail_back(new, old, merge=["/"])
     await follow(new, old, once=True)
     for site in sites:
         assert (await site.stat("/docs/plan")).version_id == unreplicated.version_id
