@@ -34,7 +34,7 @@
 
     - name: Preview the failback
       ansible.builtin.import_tasks: failback.yml
-      when: ansible_check_mode and raftfs_pair[raftfs_new].status.is_promoted | default(false)
+      when: ansible_check_mode and raftfs_pair[raftfs_new].status.is_promoted | default(false) | bool
 
     - name: Switch over to the other site
       ansible.builtin.include_tasks: change.yml
