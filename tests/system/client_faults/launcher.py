@@ -6,6 +6,8 @@ It reads a ``Launch`` from each line of standard input, and prints a line for ea
 
 from __future__ import annotations
 
+import gc
+import importlib
 import itertools
 import os
 import pkgutil
@@ -20,7 +22,7 @@ _FILE_EVENTS: Final = frozenset({
     "open", "os.chmod", "os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.symlink", "os.truncate",
     "os.utime", "sqlite3.connect",
 })  # fmt: skip
-_PRELOADED: Final = ("raftfs:AsyncClient", "raftfs_cli.dispatch", "raftfs_cli.commands.files.sync")
+_PRELOADED_PACKAGES: Final = ("raftfs.client", "raftfs.copying.backup", "raftfs_cli.commands.files")
 
 
 class Launch(msgspec.Struct):
@@ -72,9 +74,16 @@ def _become_command(launch: Launch) -> None:
     pkgutil.resolve_name("raftfs_cli.main:main")()
 
 
+def _preload() -> None:
+    importlib.import_module("raftfs_cli.dispatch")
+    for name in _PRELOADED_PACKAGES:
+        for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
+            importlib.import_module(module.name)
+    gc.freeze()  # or each command's collections would copy all of this memory
+
+
 def main() -> None:
-    for name in _PRELOADED:
-        pkgutil.resolve_name(name)
+    _preload()
     for line in sys.stdin:
         pid = os.fork()
         if not pid:

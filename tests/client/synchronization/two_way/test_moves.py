@@ -10,6 +10,7 @@ import pytest
 from raftfs import errors, limits
 from tests.client.synchronization.two_way.conftest import SyncPair, numbered_files, read, write
 from tests.client.synchronization.two_way.store import RestorableStore
+from tests.support.no_fallocate_disk import no_fallocate_disk
 
 FILES = {"a": "A", "b": "B", "c": "C", "dir/x": "X", "dir/sub/y": "Y", "stays": "stays"}
 RENAMES = {
@@ -59,6 +60,18 @@ def test_renamed_files_are_not_transferred(pair: SyncPair, side: str, case: str)
     for name in expected:  # the record knows the new names, so these are no conflicts
         pair.write_remote(name, f"edited {name}")
     assert pair.sync().renamed == {}
+
+
+@pytest.mark.deep
+def test_rename_that_changes_only_the_case_reaches_a_case_insensitive_disk(pair: SyncPair) -> None:
+    pair.write_remote("docs/a", "A")
+    pair.write_remote("readme", "text")
+    with no_fallocate_disk(pair.here, 10_000_000, "folded"):
+        pair.sync()
+        rename(pair, "there", "docs", "Docs")
+        rename(pair, "there", "readme", "README")
+        assert pair.sync().moved_here == {"docs/a": "Docs/a", "readme": "README"}
+        assert sorted(read(pair.here).values()) == ["A", "text"]
 
 
 def test_large_files_of_equal_size_are_told_apart(pair: SyncPair) -> None:
