@@ -98,3 +98,23 @@ async def test_version_ids_are_derived_for_an_older_backup(clusters: Clusters, t
     assert (await new.stat("/docs/before")).version_id == "null"
     assert (await new.stat("/docs/plan")).version_id == str(written.revision)
     assert (await new.bucket("docs")).history_policy == HistoryPolicy()
+
+
+async def test_versions_of_a_renamed_bucket_are_restored_only_with_it(
+    sites: tuple[AsyncClient, AsyncClient], tmp_path: Path
+):
+    site, other = sites
+    await site.create_bucket("docs", versioning="Enabled")
+    ids = [(await site.write("/docs/plan", b"old")).version_id for _ in range(3)]
+    await backup.create(site, tmp_path / "first")
+    await site.rename("/docs", "/archive")
+    await site.create_bucket("docs", versioning="Enabled")
+    await backup.create(site, tmp_path / "second")
+    with closing(backup.open_source(tmp_path / "second")) as source:
+        await backup.restore(other, source)
+    assert not any([await other.find_version("/docs/plan", one) for one in ids])
+
+    await site.rename("/docs", "/second")
+    with closing(backup.open_source(tmp_path / "first")) as source:
+        await backup.restore_paths(site, source, ["/docs"])
+    assert all([await site.find_version("/docs/plan", one) for one in ids])

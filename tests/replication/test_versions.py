@@ -6,6 +6,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
+from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.replication import fail_back, follow, promote
 from raftfs.models.buckets import HistoryPolicy
 from tests.replication.standby_checker import catch_up
@@ -119,3 +120,21 @@ async def test_failback_merges_version_ids_and_bucket_settings(sites):
         assert (await site.bucket("docs")).tags == {"team": "b"}
     with pytest.raises(errors.RaftfsError):
         await old.write("/docs/plan", b"")
+
+
+@pytest.mark.parametrize("is_prompt", [False, True])
+async def test_a_bucket_shows_no_versions_of_a_renamed_one_after_a_failover(sites, is_prompt):
+    source, target = sites
+    await source.create_bucket("docs", versioning="Enabled")
+    old = [await source.write("/docs/plan", b"old") for _ in range(2)]
+    await catch_up(sites)
+    await source.rename("/docs", "/archive")
+    await source.create_bucket("docs")
+    if is_prompt:
+        await catch_up(sites)
+    await source.set_bucket("docs", versioning="Enabled")
+    await catch_up(sites)
+    # A standby's export has whatever could become visible later.
+    assert not [one async for one in export_versions(target, "/docs") if one.versions]
+    await promote(target)
+    assert [await target.find_version(one.path, one.version_id) for one in old] == [None] * 2

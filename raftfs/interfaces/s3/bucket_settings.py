@@ -26,6 +26,7 @@ class BucketSettings(NamedTuple):
     metadata: Mapping[str, str] = {}
     lifecycle: BucketLifecycle = NO_LIFECYCLE
     stamp: str = ""
+    created_ms: int = 0
 
     @property
     def is_versioned(self) -> bool:
@@ -106,7 +107,7 @@ class BucketSettingsCache:
 
     async def _read_and_cache(self, path: str) -> BucketSettings:
         entry, lifecycle_version, stamp = await self._store.stat_directory(path)
-        found = settings_from_metadata(entry.metadata)._replace(stamp=stamp)
+        found = settings_from_metadata(entry.metadata)._replace(stamp=stamp, created_ms=entry.created_ms)
         if lifecycle_version:
             found = found._replace(lifecycle=await self._read_lifecycle(path, lifecycle_version, stamp))
         if len(self._cache) >= _CACHED_BUCKETS_MAX:

@@ -234,6 +234,11 @@ class BucketRestore:
         # or a history policy would count these as the newer ones.
         tx.revision_floor = StoreRevision(await self._client.revision() + self._longest_history)
         await self._client.commit(tx)
+        # With its creation time, the bucket owns the versions that it left at this name if it was renamed.
+        line = await run_in_thread(self._first_entry)
+        assert isinstance(line, DirectoryLine), "``inspect_cluster`` has checked it"
+        async with VersionWriter(self._client) as writer:
+            await writer.add_directory(replace(line.record(), metadata={UNFINISHED_KEY: self._mark}, public=False))
 
     async def _restore_directories(self) -> int:
         """Write the directories in the bucket, and return their number."""

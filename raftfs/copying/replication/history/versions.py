@@ -21,6 +21,7 @@ from raftfs.client.api import legacy
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.common import paths
+from raftfs.common.buckets import MalformedSetting, decode_versioning, is_bucket_path
 from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.pin import pinned_revision
 from raftfs.copying.portable.omissions import Omissions
@@ -39,7 +40,7 @@ from raftfs.copying.replication.files.directory_times import copy_all_directory_
 from raftfs.copying.replication.history.version_comparison import VersionComparison
 from raftfs.copying.replication.history.version_cursor import VersionCursor
 from raftfs.copying.replication.target import Standby
-from raftfs.errors import Forbidden, Pruned, Unavailable
+from raftfs.errors import Forbidden, NotFound, Pruned, Unavailable
 from raftfs.models import Change
 from raftfs.models.replication import VersionChanges
 
@@ -58,6 +59,7 @@ class _Changed:
     files: Counter[str] = field(default_factory=Counter)
     trees: set[str] = field(default_factory=set)
     directories: set[str] = field(default_factory=set)
+    buckets: set[str] = field(default_factory=set)  # whose configuration may have changed
 
     def add(self, change: Change, versioned: Sequence[str]) -> None:
         for path in changed_paths(change):
@@ -67,6 +69,8 @@ class _Changed:
                     self.files[path] += 1
                 continue
             self.directories.add(path)
+            if is_bucket_path(path) and overlap(path, versioned):
+                self.buckets.add(path)
             if change.change not in SINGLE_ENTRY_KINDS:
                 self.trees.update(overlap(path, versioned))
 
@@ -148,6 +152,9 @@ class VersionReplicator:
             await self._restart(reached)
             self.has_backlog = True
             return
+        for bucket in sorted(changed.buckets):
+            if await self._has_versioning_begun(bucket, cursor.revision):
+                changed.trees.update(overlap(bucket, versioned))
         files = sorted({*changed.files, *(path for path in feed.paths if is_replicated(path, versioned))})
         event_counts = {}
         if revision == reached:  # otherwise the histories also have the entries of later events
@@ -173,6 +180,14 @@ class VersionReplicator:
         elif marker != target.marker:
             await target.commit(marker)
         self.has_backlog = bool(uncompared) or feed.has_more or revision < reached
+
+    async def _has_versioning_begun(self, bucket: str, after: StoreRevision) -> bool:
+        """From then on, the source hides the versions of earlier buckets with this name."""
+        try:
+            versioning = decode_versioning((await self._reader.source.stat(bucket)).metadata)
+        except (NotFound, MalformedSetting):
+            return False
+        return versioning.status is not None and versioning.predates(after)
 
     async def _read_events(
         self, after: StoreRevision, reached: StoreRevision, versioned: Sequence[str], changed: _Changed

@@ -42,6 +42,8 @@ class VersionChecker:
         self._data_by_id: dict[tuple[str, str], bytes] = {}  # by path and version ID
         self._kept: dict[tuple[str, int], c.Stat] = {}  # what must stay, by path and origin
         self._settings: dict[str, dict[str, str]] = {}  # the reserved keys of each bucket
+        self._bucket_inodes: dict[str, int] = {}
+        self._inherited = set[tuple[str, int]]()  # keys of ``_kept`` that a later bucket with the same name may hide
         self._is_active = False  # format 6 was active before the command
 
     @property
@@ -61,6 +63,16 @@ class VersionChecker:
         self._follow_settings(command)
         self._is_active = self._reader.applied_position().format >= Since.KEPT_VERSIONS
         self._follow_files()
+        self._follow_bucket_names(command)
+
+    def _follow_bucket_names(self, command: c.Command) -> None:
+        before = self._bucket_inodes
+        entries = self._reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
+        self._bucket_inodes = {one.path: one.inode for one in entries}
+        taken = {path for path, inode in self._bucket_inodes.items() if before.get(path) != inode}
+        taken.update(one.target for one in _operations_of(command) if isinstance(one, c.Rename))
+        self._inherited.update(key for key in self._kept if buckets.bucket_of(key[0]) in taken)
+        self._inherited -= {(path, stat.contents_revision) for path, stat in self._current.items()}
 
     def _check_import(self, command: c.Command) -> None:
         if isinstance(command, c.Transaction) and command.marker is not None:  # it may reveal earlier steps
@@ -144,7 +156,7 @@ class VersionChecker:
             return  # a standby hides a partly applied change, or a job has yet to keep some versions
         found = {(path, one.file.stat.contents_revision) for path, one in exported if one.file is not None}
         for key, stat in self._kept.items():
-            if key not in found:
+            if key not in found and key not in self._inherited:
                 raise Violation("version export", f"{stat} is under an unlimited policy, but not exported")
 
     def _check_kept(self, reader: Reader, stat: c.Stat) -> None:
@@ -154,6 +166,8 @@ class VersionChecker:
             raise Violation("kept versions", f"{stat} is under an unlimited policy, but not in the history")
         self._require_data(reader, listed, self._files.data_of(stat), "kept versions")
         self._files.counts["kept version read"] += listed.is_kept
+        if (stat.path, stat.contents_revision) in self._inherited:
+            return
         if self._shown_id(stat) == stat.version_id != "" and reader.find_version(stat.path, stat.version_id) is None:
             raise Violation("version IDs", f"{stat} is kept, but is not found by its ID")
 

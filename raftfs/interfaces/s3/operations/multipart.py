@@ -48,6 +48,7 @@ PART_BYTES_MAX: Final = 5 * 1024**3
 _UPLOADS_MAX: Final = 1000
 _ALGORITHM_KEY: Final = "s3:algorithm"
 _CREATED_KEY: Final = "s3:made"
+_BUCKET_KEY: Final = "s3:bucket"  # its creation time, which tells it from other buckets that had or get its name
 _PUBLIC_KEY: Final = "s3:public"
 _LOCK_KEY: Final = "s3:lock"
 _CONDITION_KEYS: Final = {"s3:if-match": "If-Match", "s3:if-none-match": "If-None-Match"}
@@ -84,6 +85,7 @@ class MultipartUpload(NamedTuple):
 
 def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
     metadata = dict(entry.metadata)
+    metadata.pop(_BUCKET_KEY, None)
     content_type = metadata.pop(attributes.CONTENT_TYPE_KEY, attributes.DEFAULT_CONTENT_TYPE)
     algorithm, _, kind = metadata.pop(_ALGORITHM_KEY, "").partition(" ")
     created_ms = int(metadata.pop(_CREATED_KEY, 0))
@@ -109,11 +111,13 @@ async def _iter_multipart_uploads(
     call: S3Call, path: str, id: str = ""
 ) -> AsyncIterator[tuple[str, MultipartUpload, UploadEntry]]:
     """Yield the multipart uploads at or below ``path`` with their keys, except those that a lifecycle rule aborts."""
-    lifecycle = (await call.bucket_settings_for(call.bucket_path)).lifecycle
+    settings = await call.bucket_settings_for(call.bucket_path)
     async for entry in _iter_unfinished_uploads(call, multipart_name(id), path):
+        if entry.metadata.get(_BUCKET_KEY) not in (None, str(settings.created_ms)):  # None: before release 0.4.1
+            continue
         upload = _decode_multipart_upload(entry)
         key = entry.path[len(call.bucket_path) + 1 :] + ("/" if attributes.DIRECTORY_FLAG in entry.metadata else "")
-        if not lifecycle.aborts_upload(key, upload.created_ms):
+        if not settings.lifecycle.aborts_upload(key, upload.created_ms):
             yield key, upload, entry
 
 
@@ -176,6 +180,8 @@ async def create_upload(call: S3Call) -> Response:
         metadata[_ALGORITHM_KEY] = f"{algorithm} {kind}"
         headers = {"x-amz-checksum-algorithm": algorithm.upper(), "x-amz-checksum-type": kind}
     await call.require_bucket()
+    if created_ms := (await call.bucket_settings_for(call.bucket_path)).created_ms:
+        metadata[_BUCKET_KEY] = str(created_ms)
     await write_condition(call)
     name = make_upload_name()
     if call.requested_lock is not None:

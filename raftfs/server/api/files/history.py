@@ -44,7 +44,9 @@ from raftfs.server.api.protocol.parameters import (
 )
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import visible_snapshots
+from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
 from raftfs.server.service.options import ReadOptions, WriteOptions
+from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
@@ -158,10 +160,16 @@ class HistoryRoutes(RouteGroup):
     )
     async def forget(self, request: Request, write: WriteOptions, body: models.ForgetRequest) -> Response:
         command = command_from(Forget, body, path=normalize(body.path))
-        self.service.proposer.require_leader()
+        proposer = self.service.proposer
+        proposer.require_write_can_be_acked(write)
         self.service.access.authorize(command)
-        gaps = await self.service.list_thread.call(lambda reader: reader.run_query(find_history_gaps, command))
-        result = await self.service.proposer.write(replace(command, gaps=gaps), write)
+        confined = await confine_to_present_bucket(command, write, proposer, self.service.list_thread)
+        gaps = await self.service.list_thread.call(lambda reader: reader.run_query(find_history_gaps, confined))
+        request_hash = request_fingerprint(command) if write.key else b""
+        result = await proposer.propose(
+            replace(confined, gaps=gaps), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+        )
+        await proposer.await_ack_all_if_requested(write, result)
         versions = [done for done in result.operations if done.inode]
         removals = [done for done in result.operations if not done.inode]
         forgotten = {

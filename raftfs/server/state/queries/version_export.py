@@ -17,6 +17,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import Author
 from raftfs.server.state.object_lock_records import ObjectLock
 from raftfs.server.state.queries.export import ExportedEntry, PageBudget, SubtreeExport
+from raftfs.server.state.queries.former_buckets import FormerBucketEntries
 from raftfs.server.state.queries.key_history import has_single_entry, iter_all_keys, iter_retained_keys
 from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
@@ -98,15 +99,17 @@ class VersionExport:
 
     def __init__(
         self, db: StateConnection, request: VersionExportRequest, at: int | None, shown: int, newest: int,
-        lost: Container[int],
+        lost: Container[int], standby_paths: Sequence[str],
     ) -> None:  # fmt: skip
         self._db = db
         self._request = request
         self._at = at
         self._shown = shown
         self._lost = lost
+        self._standby_paths = standby_paths
         self._history = PathHistory(db, newest)
         self._versioning = dict[str | None, Versioning]()
+        self._former = dict[str | None, FormerBucketEntries]()
         self._budget = PageBudget()
         self._versions = list[ExportedVersion]()
         self._truncated = list[str]()
@@ -194,6 +197,15 @@ class VersionExport:
                 self._versioning[bucket] = UNKNOWN_VERSIONING
         return self._versioning[bucket]
 
+    def _former_entries_of(self, path: str) -> FormerBucketEntries:
+        """A standby exports what it cannot hide for good, so that its replicator finds and withholds it."""
+        bucket = bucket_of(path)
+        if bucket not in self._former:
+            is_standby = any(paths.is_inside(top, bucket or path) or top == paths.ROOT for top in self._standby_paths)
+            versioning = self._versioning_of(path)
+            self._former[bucket] = FormerBucketEntries(self._db, path, versioning, self._at, only_lasting=is_standby)
+        return self._former[bucket]
+
     # Entries
 
     def _add_history(self, start: _Cursor) -> _Cursor | None:
@@ -246,7 +258,7 @@ class VersionExport:
                 yield VersionSpan(current, position, None, None, False, self._shown)
                 if is_same:
                     continue
-            is_replaced = entry in replaced
+            is_replaced = entry in replaced or entry in self._former_entries_of(path)
             is_shown = is_versioned or entry.is_kept or entry in pending or self._lock_of(path, entry) is not None
             if is_shown and not is_replaced:
                 yield self._as_ended(entry)

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from raftfs.common import paths
 from raftfs.common.buckets import NULL_ID, Versioning, bucket_of, names_version
 from raftfs.server.state.commands import HistoryPolicy, Stat
+from raftfs.server.state.queries.former_buckets import FormerBucketEntries
 from raftfs.server.state.queries.path_history import (
     PastVersion,
     PathHistory,
@@ -60,8 +61,8 @@ def with_delete_marker_id(removal: Removal, versioning: Versioning) -> Removal:
 
 
 def add_version_ids(db: sqlite3.Connection, current: int, versions: list[PastVersion], removals: list[Removal]) -> None:
-    """Give the items of both lists the IDs that S3 shows, and mark the ``ReplacedNulls`` as hidden. Raises
-    MalformedSetting."""
+    """Give the items of both lists the IDs that S3 shows, and mark the ``ReplacedNulls`` and the
+    ``FormerBucketEntries`` as hidden. Raises MalformedSetting."""
     history = PathHistory(db, current)
     by_bucket = dict[str | None, Versioning]()
 
@@ -75,12 +76,20 @@ def add_version_ids(db: sqlite3.Connection, current: int, versions: list[PastVer
     def replaced_at(path: str) -> ReplacedNulls:
         return ReplacedNulls(db, history, path, versioning_of(path))
 
+    @cache
+    def former_in(bucket: str | None) -> FormerBucketEntries:
+        inside = f"{bucket or ''}/"
+        return FormerBucketEntries(db, inside, versioning_of(inside))
+
+    def is_hidden(one: PastVersion | Removal, path: str) -> bool:
+        return one in replaced_at(path) or one in former_in(bucket_of(path))
+
     def shown_version(one: PastVersion) -> PastVersion:
         path = one.stat.path
-        return replace(one, stat=with_version_id(one.stat, versioning_of(path)), is_hidden=one in replaced_at(path))
+        return replace(one, stat=with_version_id(one.stat, versioning_of(path)), is_hidden=is_hidden(one, path))
 
     def shown_removal(one: Removal) -> Removal:
-        return replace(with_delete_marker_id(one, versioning_of(one.path)), is_hidden=one in replaced_at(one.path))
+        return replace(with_delete_marker_id(one, versioning_of(one.path)), is_hidden=is_hidden(one, one.path))
 
     versions[:] = [shown_version(one) for one in versions]
     removals[:] = [shown_removal(one) for one in removals]

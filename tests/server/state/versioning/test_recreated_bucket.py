@@ -75,13 +75,15 @@ def test_export_that_began_before_the_deletion_has_all_versions(driver):
 @pytest.mark.parametrize("top", ["/", "/b"])
 def test_export_has_the_listed_versions_that_no_policy_keeps(driver, top):
     versioned_bucket(driver)
-    written = driver.put(KEY, b"1").stat.version_id
+    driver.put("/b/written-once", b"1")
+    revision = driver.reader.revision()
     must(driver, Remove("/b", "directory", recursive=True))
+    prune(driver, 1000)
     versioned_bucket(driver)
-    driver.put("/b/written-once", b"2")
+    written = driver.put(KEY, b"2").stat.version_id
     must(driver, Remove("/b", "directory", recursive=True))
-    must(driver, Undelete("/b"))
+    must(driver, Undelete("/b", revision=revision))
     assert driver.reader.kept_usage("/b") == (0, 0)
-    assert shown_ids(driver) == [written]
+    assert shown_ids(driver)[1:] == [written]  # beneath the deletion of its bucket
     exported = driver.reader.export_versions(VersionExportRequest(top, until=KEY)).versions
-    assert [one.file.stat.version_id for one in exported if not one.is_hidden] == [written]
+    assert [one.file.stat.version_id for one in exported if one.file] == [written]

@@ -1,0 +1,76 @@
+"""Keeps a deletion by version ID from reaching the versions of a renamed bucket that had the same name.
+
+The state machine takes them for versions of the present bucket (see ``queries.former_buckets``). It would delete them
+by their IDs, and make the newest one current when the last of the bucket's own is deleted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from contextlib import suppress
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from raftfs.common.buckets import MalformedSetting
+from raftfs.common.contexts import fresh_context
+from raftfs.errors import AlreadyExists
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.state.commands import Forget, ImportDeleteMarker, Transaction
+from raftfs.server.state.queries.former_buckets import BOUNDARY_ID_PREFIX, FormerBucketEntries
+from raftfs.server.state.queries.path_history import PathHistory, VersionSpan, is_file_or_delete_marker
+from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
+from raftfs.server.state.storage.schema import load_meta
+from raftfs.server.state.version_tables.history_policies import load_bucket_deletion
+from raftfs.server.state.version_tables.version_ids import load_versioning
+
+
+class _Confinement(NamedTuple):
+    """The IDs that remain in a command, and the marker that must first cover the former bucket's versions, if any."""
+
+    version_ids: list[str]
+    boundary: ImportDeleteMarker | None = None
+
+
+async def confine_to_present_bucket(
+    command: Forget, write: WriteOptions, proposer: Proposer, thread: DatabaseReaderThread
+) -> Forget:
+    """Return the command to propose in place of an authorized one."""
+    if not command.version_ids or command.as_replicator:
+        return command
+    if proposer.caught_up_term is None:
+        await proposer.read_barrier_as_leader(write)
+    try:
+        version_ids, boundary = await thread.call(lambda reader: reader.run_query(_find_confinement, command))
+    except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
+        return command
+    if boundary is not None:
+        insertion = Transaction([], [boundary], version_ids=[f"{BOUNDARY_ID_PREFIX}{boundary.position}"])
+        proposal = proposer.propose(insertion, timeout_s=write.timeout_s, is_restore=True)
+        with suppress(AlreadyExists):  # from a concurrent deletion
+            await asyncio.create_task(proposal, context=fresh_context())  # as the node: the caller may not import
+    if not (version_ids or command.revisions):
+        return replace(command, version_ids=[], revisions=[0])  # a command must name something, and no entry has 0
+    return replace(command, version_ids=version_ids)
+
+
+def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
+    path = command.path
+    meta = load_meta(db)
+    former = FormerBucketEntries(db, path, load_versioning(db, path))
+    older = PathHistory(db, meta.revision).iter_versions_and_deletions(path, former.last_revision + 1)
+    newest = next((one for one in older if is_file_or_delete_marker(one) and one in former), None)
+    if newest is None:
+        return _Confinement(command.version_ids)
+    found = find_versions(db, meta.revision, path, command.version_ids, meta.rules.undelete_rows_max)
+    own_ids = [version_id for version_id, one in found.items() if one.entry not in former]
+    if not own_ids or not isinstance(newest, VersionSpan):
+        return _Confinement(own_ids)
+    assert newest.until is not None, "it has ended"
+    assert newest.ended_ms is not None
+    if newest.until <= load_bucket_deletion(db, path):  # the state machine knows of that
+        return _Confinement(own_ids)
+    return _Confinement(own_ids, ImportDeleteMarker(path, newest.until, newest.ended_ms))
