@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import math
+import shlex
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from raftfs.common import paths
+from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import NotFound, Pruned
+from raftfs.errors import Forbidden, NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
@@ -184,9 +186,28 @@ def undelete(
         destination = source if target is None else paths.normalize(target)
         return await undelete_retained_entries(client, source, destination, chosen, omissions)
 
+    async def restore_and_check(client: AsyncClient) -> Entry:
+        entry = await restore(client)
+        if replace and entry.type == "directory" and buckets.is_bucket_path(entry.path):
+            await _warn_if_versioning_is_lost(client, entry.path)
+        return entry
+
     with reporting_omissions() as omissions:
-        entry = connection.run_with_client(restore)
+        entry = connection.run_with_client(restore_and_check)
         output.result(entry, f"restored {entry.path}")
+
+
+async def _warn_if_versioning_is_lost(client: AsyncClient, bucket: str) -> None:
+    """A restored bucket gets the settings of the one that it replaces."""
+    with suppress(Forbidden):  # restoring needs no permission to list the history
+        states = (await client.history.list(bucket)).versions
+        has_versioning = [buckets.VERSIONING_KEY in one.metadata for one in states]
+        if any(has_versioning) and not has_versioning[0]:
+            command = shlex.join(["raftfs", "bucket", "set", bucket[1:], "--versioning"])
+            output.say(
+                f"{bucket} keeps the settings of the bucket that it has replaced, so S3 clients cannot read its "
+                f"versions until you run `{command}`"
+            )
 
 
 @snapshot_app.command()

@@ -23,6 +23,19 @@ def cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
+def test_restore_over_a_recreated_bucket_says_how_to_reveal_its_versions(raftfs: Raftfs, cluster: LocalCluster) -> None:
+    assert raftfs("bucket", "create", "recreated", "--versioning").code == 0
+    with cluster.client() as fs:
+        first = fs.write("/recreated/key", b"first")
+        revision = fs.write("/recreated/key", b"second").revision
+        fs.buckets.delete("recreated", force=True)
+        fs.buckets.create("recreated")
+        restored = raftfs("trash", "restore", "/recreated", "--replace", "--revision", str(revision))
+        assert raftfs(*restored.err.split("`")[1].split()[1:]).code == 0
+        assert fs.history.show("/recreated/key", first.version_id) is not None
+        fs.buckets.delete("recreated", force=True)
+
+
 def test_set_changes_only_what_it_names(raftfs: Raftfs, home: Path) -> None:
     assert raftfs("bucket", "create", "site").code == 0
     assert complete_bucket_name("si") == ["site"]
