@@ -59,6 +59,7 @@ if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then
     [ "$1" = --kubernetes ] || exit 0
     conda kubernetes kubernetes-{server,node,client}=1.34 etcd coredns
     conda minio minio-server
+    conda mc minio-client
     conda restic restic
     install containerd unpack containerd containerd runc containernetworking-plugins busybox-static
     exit
