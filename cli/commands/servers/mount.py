@@ -47,6 +47,9 @@ _Revision = Annotated[
     str | None,
     typer.Option("--revision", metavar="REVISION", help="Mount this revision number or snapshot name, read-only."),
 ]
+_KeepBoth = Annotated[
+    bool, typer.Option("--keep-both", help="With `save`: store a conflicting file beside the other, under a new name.")
+]
 
 
 class _MountOptions(NamedTuple):
@@ -83,10 +86,7 @@ def mount(
     revision: _Revision = None,
     at: revisions.AtOption = None,
     foreground: Annotated[bool, typer.Option("--foreground", "-f", help="Run in the foreground.")] = False,
-    keep_both: Annotated[
-        bool,
-        typer.Option("--keep-both", help="With `save`: store a conflicting file beside the other, under a new name."),
-    ] = False,
+    keep_both: _KeepBoth = False,
     status: Annotated[bool, typer.Option("--status", hidden=True)] = False,
     log_format: LogFormat = "plain",
     json: output.Json = False,
@@ -98,24 +98,10 @@ def mount(
     the directory of one local copy. To mount on a directory named `status`, write `./status`.
     """
     _require_linux()
-    verb = words[0] if words else None
-    if keep_both and verb != "save":
-        raise typer.BadParameter("--keep-both is an option of `raftfs mount save`")
     if status:
         unsaved_files.show_status(words or [])
         return
-    if words == ["save"] and not keep_both and os.path.isdir("save"):  # as before there was such a command
-        output.say("mounting on ./save; to save unsaved files, run this command in another directory")
-        verb = None
-    if words and verb in ("status", "save"):
-        if options or foreground or revision or at:
-            raise typer.BadParameter(
-                f"`mount {verb}` takes no mount options. For a mount point of that name, write ./{verb}"
-            )
-        if verb == "status":
-            unsaved_files.show_status(words[1:])
-        else:
-            unsaved_files.save(words[1:], keep_both=keep_both)
+    if _try_run_verb(words or [], keep_both=keep_both, has_mount_options=bool(options or foreground or revision or at)):
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
@@ -168,6 +154,27 @@ def _require_linux() -> None:
         raise ConfigError(
             "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
         )
+
+
+def _try_run_verb(words: list[str], *, keep_both: bool, has_mount_options: bool) -> bool:
+    """Run ``mount status`` or ``mount save``. Return False if the words ask for a mount instead."""
+    verb = words[0] if words else None
+    if keep_both and verb != "save":
+        raise typer.BadParameter("--keep-both is an option of `raftfs mount save`")
+    if verb not in ("status", "save"):
+        return False
+    if words == ["save"] and not keep_both and os.path.isdir("save"):  # as before there was such a command
+        output.say("mounting on ./save; to save unsaved files, run this command in another directory")
+        return False
+    if has_mount_options:
+        raise typer.BadParameter(
+            f"`mount {verb}` takes no mount options. For a mount point of that name, write ./{verb}"
+        )
+    if verb == "status":
+        unsaved_files.show_status(words[1:])
+    else:
+        unsaved_files.save(words[1:], keep_both=keep_both)
+    return True
 
 
 def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from raftfs import Client, LocalCluster
 from raftfs.common.disk.file_attributes import read_attributes
 from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, list_unsaved
 from tests.mount.conftest import MountProcess
+from tests.mount.test_faults import pause_nodes
 from tests.support.clusters import wait_until
 
 pytestmark = pytest.mark.cluster
@@ -28,6 +29,15 @@ pytestmark = pytest.mark.cluster
 MIB = 1 << 20
 SMALL = b"stored line\n" * 100
 LINE = b"one more line\n"
+APPEND_TWICE = """
+import os, sys
+file = open(sys.argv[1], "ab", buffering=0)
+file.write(b"1")
+os.fsync(file.fileno())
+input(".")
+file.write(b"2")
+input(".")
+"""
 
 
 class Machine:
@@ -239,6 +249,26 @@ def test_new_file_is_left_to_its_mount_and_then_created_with_its_mode(store: Cli
     machine.set_quota(MIB)
     data, entry = store.read_with_stat(machine.save_twice())
     assert (data, read_attributes(entry.metadata).mode & 0o777) == (LINE, 0o600)
+
+
+@pytest.mark.deep
+def test_append_that_an_outage_interrupts_is_saved_once(tmp_path: Path) -> None:
+    """The frozen node may apply the dead mount's request when it continues."""
+    with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
+        machine = Machine(fs, tmp_path)
+        fs.write(machine.path, SMALL)
+        command = [sys.executable, "-c", APPEND_TWICE, machine.mount.directory / "file"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as writer:
+            writer.stdout.read(1)
+            with pause_nodes(cluster, *cluster.nodes):
+                writer.stdin.write(b"\n")
+                writer.stdout.read(1)
+                writer.kill()
+                assert machine.mount.stop() == 0
+        assert [(one.state, one.file) for one in machine.records()] == [("changes", None)]
+        cluster.wait_ready()
+        machine.save_twice()
+        assert fs.read(machine.path) == SMALL + b"12"
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="mounting a tmpfs needs root")

@@ -27,7 +27,7 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from raftfs.common.disk import fsync
+from raftfs.client.local.durability import flush_directories, make_directories
 from raftfs.common.disk.private_files import replace_private
 from raftfs.interfaces.mount.content import unsaved_limits
 from raftfs.interfaces.mount.content.unsaved_changes import Manifest
@@ -162,7 +162,7 @@ def read_manifest(copy: Path) -> Manifest | None:
 
 def write_manifest(copy: Path, manifest: Manifest) -> None:
     replace_private(copy / MANIFEST_FILE, msgspec.json.encode(manifest))
-    flush_directory(copy)
+    flush_directories([copy])
 
 
 def whole_file_path(copy: Path, path: str) -> Path:
@@ -181,23 +181,16 @@ def delete_copy(copy: Path) -> None:
     if copy.is_dir():
         with suppress(OSError):  # a full disk may have no space for the new name
             copy = copy.rename(copy.with_name(copy.name + _DELETED_SUFFIX))
-            flush_directory(copy.parent)
+            flush_directories([copy.parent])
         shutil.rmtree(copy)
     else:
         copy.unlink(missing_ok=True)
+    flush_directories([copy.parent])
 
 
 def finish_deletions(directory: Path) -> None:
     for copy in directory.glob(f"*{_DELETED_SUFFIX}"):
         shutil.rmtree(copy, ignore_errors=True)
-
-
-def flush_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        fsync.sync_disposable(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def is_locked(path: Path) -> bool:
@@ -221,7 +214,7 @@ def hold_mount_running_lock(directory: Path, mount: Path) -> Iterator[str | None
     name = None
     with ExitStack() as stack:
         with suppress(OSError):  # the machine may have no writable location for it
-            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_directories(directory, mode=0o700)
             prefix = _lock_file_prefix(mount)
             file = stack.enter_context(tempfile.NamedTemporaryFile("wb", buffering=0, prefix=prefix, dir=directory))
             fcntl.flock(file, fcntl.LOCK_EX)

@@ -219,6 +219,9 @@ class _Copy:
                 metadata=self._metadata(current.metadata),
             )
         except PreconditionFailed:
+            newer = await self._find(path)
+            if newer is not None and await self._is_applied_to(newer):  # by a request of a process that was killed
+                return newer
             raise _Conflicting(_CHANGED) from None
 
     async def _create(self) -> Entry:

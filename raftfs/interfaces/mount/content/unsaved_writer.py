@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftfs import limits
+from raftfs.client.local.durability import flush_directories, make_directories
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private, replace_private
 from raftfs.common.revisions import StoreRevision
@@ -140,14 +141,7 @@ class UnsavedCopyStore:
     def _write_record(self, directory: Path, path: str, copy: LocalCopy, reason: str) -> None:
         about = unsaved_files.About(path, self._mount, reason, time.time(), copy.missing_bytes())
         replace_private(directory / unsaved_files.ABOUT_FILE, json.dumps(msgspec.structs.asdict(about)).encode())
-        unsaved_files.flush_directory(directory)
-        self._flush_names()
-
-    def _flush_names(self) -> None:
-        unsaved_files.flush_directory(self._directory)
-        for ancestor in self._directory.parents:  # the mount may have just created them
-            with suppress(OSError):  # but none that it cannot read, or that is on a read-only file system
-                unsaved_files.flush_directory(ancestor)
+        flush_directories([directory, self._directory])
 
     def _mark_loss(self, path: str) -> Path | None:
         marker = self._directory / unsaved_files.loss_marker_name(_time_prefix(), self._owner, path)
@@ -156,7 +150,7 @@ class UnsavedCopyStore:
         except OSError:
             return None
         with suppress(OSError):
-            self._flush_names()
+            flush_directories([self._directory])
         return marker
 
     def _create_directory(self, copy: LocalCopy, *, is_reported: bool) -> Path:
@@ -164,7 +158,7 @@ class UnsavedCopyStore:
         suffix = ""
         if self._budget.limits_unsaved_copies:
             suffix = unsaved_limits.name_suffix(self._owner, copy.disk_bytes(), is_reported=is_reported)
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_directories(self._directory, mode=0o700)
         return Path(tempfile.mkdtemp(suffix, _time_prefix(), self._directory))
 
     def _evict_for(self, directory: Path) -> bool:
@@ -215,4 +209,4 @@ def _write_data(directory: Path, path: str, copy: LocalCopy) -> None:
         whole = unsaved_files.whole_file_path(directory, path)
         whole.parent.mkdir(mode=0o700)
         partial.rename(whole)
-        unsaved_files.flush_directory(whole.parent)
+        flush_directories([whole.parent])

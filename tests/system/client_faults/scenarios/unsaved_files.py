@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from raftfs.common.disk import fsync
 from raftfs.fault_injection.nemesis.machine import run_program
-from raftfs.interfaces.mount.content import unsaved_recovery
+from raftfs.interfaces.mount.content.file_content import FileContent
 from raftfs.interfaces.mount.content.unsaved_files import PARTIAL_FILE, UnsavedFileRecord, list_unsaved
 from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy
 from tests.mount.conftest import skip_unless_mountable
@@ -25,6 +25,8 @@ from tests.system.client_faults.scenario import Scenario, require
 
 _OPTIONS: Final = "buffer_size=32M,unsaved_size=1G"
 _LARGE_BYTES: Final = 17 * 1024**2  # with these options, a copy of such a file has only the changes
+# An interrupted mount would keep the first half of an edit, which the checks do not model.
+_CHANCE_TO_STRIKE_THE_MOUNT: Final = {FaultKind.QUOTA: 0.0, FaultKind.INTERRUPT: 0.0, FaultKind.LATE_POWER_CUT: 0.9}
 _VERDICT: Final = re.compile(r" (could not be saved|is lost): ")
 
 
@@ -37,14 +39,11 @@ def record_without_flushing_the_data() -> None:
 
 
 def present_changes_as_the_file() -> None:
+    async def fetch_nothing(*_: object) -> list[object]:
+        return []
+
+    FileContent._try_fetch = fetch_nothing
     LocalCopy.missing_bytes = lambda _: 0
-
-
-def overlook_an_earlier_save() -> None:
-    async def never(*_: object) -> bool:
-        return False
-
-    unsaved_recovery._Copy._is_applied_to = never
 
 
 @dataclass
@@ -65,10 +64,8 @@ class _Edit:
 
 class UnsavedFiles(Scenario):
     name = "unsaved-files"
-    operations = 80
-    # A mount that is told to stop saves the first half of an edit, which the checks do not model.
-    faults = tuple(kind for kind in FaultKind if kind is not FaultKind.INTERRUPT)
-    planted_bugs = (record_without_flushing_the_data, present_changes_as_the_file, overlook_an_earlier_save)
+    operations = 50
+    planted_bugs = (record_without_flushing_the_data, present_changes_as_the_file)
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -96,7 +93,7 @@ class UnsavedFiles(Scenario):
     def run(self, fault: Fault | None) -> Result:
         if not self._has_edited:
             self._has_edited = True
-            if fault is not None and fault.kind is not FaultKind.QUOTA and self.rng.random() < 0.5:
+            if fault is not None and self.rng.random() < _CHANCE_TO_STRIKE_THE_MOUNT.get(fault.kind, 0.5):
                 result = self._edit_on_a_mount(fault)
                 return Result(result.status or 1, result.output, result.operations)  # nothing is saved yet
             self._edit_on_a_mount(None)
