@@ -113,6 +113,18 @@ def test_nothing_is_deleted_under_object_lock(s3: Any) -> None:
     assert listed_keys(s3, "forced-locked") == {"d/free", "d/held"}
 
 
+def test_deletion_that_is_stopped_halfway_is_not_reported_as_denied(endpoint: Endpoint, s3: Any) -> None:
+    bucket = "forced-halfway"
+    endpoint.fs.buckets.create(bucket, versioning="Enabled")
+    endpoint.fs.mkdir(f"/{bucket}/d/locked", parents=True)
+    endpoint.fs.admin.retention.enable(f"/{bucket}/d/locked", "governance", days=1)
+    for key in ("d/free", "d/locked/k"):
+        s3.put_object(Bucket=bucket, Key=key)
+    with pytest.raises(ClientError, match="Some versions were deleted"):
+        force_delete(s3, bucket, "d")
+    assert listed_keys(s3, bucket) == {"d/locked/k"}
+
+
 def test_nothing_is_deleted_without_permission_or_by_an_ambiguous_request(
     endpoint: Endpoint, s3: Any, bucket: str
 ) -> None:

@@ -9,6 +9,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from raftfs import errors, limits
@@ -22,7 +23,7 @@ from raftfs.interfaces.s3.operations import writing
 from raftfs.interfaces.s3.operations.key_history import iter_key_history
 from raftfs.interfaces.s3.operations.version_deletion import delete_directory_key, purge_versions
 from raftfs.interfaces.s3.operations.version_listing import iter_versioned_keys
-from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_implemented_error
 from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, S3Request
 from raftfs.models.transactions import RemoveOperation, TransactionRequest
 
@@ -54,10 +55,10 @@ async def delete_key_and_prefix(call: S3Call) -> Response:
     await call.require_bucket()
     await _reject_if_lock_is_enabled(call)
     settings = await call.bucket_settings_for(call.bucket_path)
-    with translate_write_errors(call.key):
-        if settings.is_versioned:
-            await _purge_key_and_prefix(call, settings)
-        else:
+    if settings.is_versioned:
+        await _purge_key_and_prefix(call, settings)
+    else:
+        with translate_write_errors(call.key):
             await _remove_tree(call)
     await writing.remove_empty_directories(call, [paths.split(call.path)[0]])
     return Response(status=204)
@@ -79,14 +80,31 @@ async def _remove_tree(call: S3Call) -> None:
         await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
 
 
+@dataclass
+class _Progress:
+    deadline_s: float
+    has_deleted: bool = False
+
+
 async def _purge_key_and_prefix(call: S3Call, settings: BucketSettings) -> None:
     """Raise SlowDown if that takes too long. Clients retry, and each request continues with what remains."""
-    deadline_s = time.monotonic() + call.settings.forced_delete_s_max
+    progress = _Progress(time.monotonic() + call.settings.forced_delete_s_max)
+    try:
+        with translate_write_errors(call.key):
+            await _purge_batches(call, settings, progress)
+    except S3Error as error:
+        if error.code == "SlowDown" or not progress.has_deleted:
+            raise
+        with already_applied("Some versions were deleted"):
+            raise
+
+
+async def _purge_batches(call: S3Call, settings: BucketSettings, progress: _Progress) -> None:
     has_progressed = False
     async for keys in _key_batches(call, settings):
         if has_progressed:
-            _check_deadline(deadline_s)
-        purges = (_purge_key(call, settings, key, deadline_s) for key in keys)
+            _check_deadline(progress.deadline_s)
+        purges = (_purge_key(call, settings, key, progress) for key in keys)
         # Wait for all keys even after an error, so that no deletion outlives the request.
         outcomes = await asyncio.gather(*purges, return_exceptions=True)
         directories = {paths.split(f"{call.bucket_path}/{key}")[0] for key in keys}
@@ -108,28 +126,30 @@ async def _key_batches(call: S3Call, settings: BucketSettings) -> AsyncIterator[
     yield batch
 
 
-async def _purge_key(call: S3Call, settings: BucketSettings, key: str, deadline_s: float) -> None:
+async def _purge_key(call: S3Call, settings: BucketSettings, key: str, progress: _Progress) -> None:
     """Delete all versions and delete markers of a key. The newest goes last, so that no other becomes current."""
     path = f"{call.bucket_path}/{key}"
     if key.endswith("/"):
         with suppress(errors.NotFound, errors.NotADirectory):
             await delete_directory_key(call, path.removesuffix("/"))
+            progress.has_deleted = True
         return
     ids = list[str]()  # the newest, and then a batch of older ones
     async for entry in iter_key_history(call, path, settings):
         if not entry.id:
             continue
         if len(ids) == limits.TRANSACTION_OPERATIONS_MAX:
-            await _purge(call, path, ids[1:])
+            await _purge(call, path, ids[1:], progress)
             del ids[1:]
-            _check_deadline(deadline_s)
+            _check_deadline(progress.deadline_s)
         ids.append(entry.id)
     if ids:
-        await _purge(call, path, ids)
+        await _purge(call, path, ids, progress)
 
 
-async def _purge(call: S3Call, path: str, ids: Iterable[str]) -> None:
+async def _purge(call: S3Call, path: str, ids: Iterable[str], progress: _Progress) -> None:
     outcomes = await purge_versions(call, path, dict.fromkeys(ids, DeleteCondition()))
+    progress.has_deleted |= any(not isinstance(outcome, S3Error) for outcome in outcomes.values())
     for outcome in outcomes.values():
         if isinstance(outcome, S3Error):
             raise outcome
