@@ -21,7 +21,7 @@ from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import is_stored_link
 from raftfs.common import paths
 from raftfs.common.wording import plural
-from raftfs.errors import AlreadyExists
+from raftfs.errors import AlreadyExists, Forbidden
 
 if TYPE_CHECKING:
     from raftfs.client.local.filters import ExcludeRules
@@ -65,7 +65,7 @@ async def create_directories(client: StoreCalls, directories: Mapping[str, Mappi
             transaction = Transaction()
             transaction.mkdir(path, parents=True)
             transaction.set_metadata(path, directories[path])
-            with suppress(AlreadyExists):
+            with suppress(AlreadyExists, Forbidden):  # the latter: a bucket that the client may fill, but not create
                 await client.commit(transaction)
                 return
         await client.mkdir(path, parents=True, exist_ok=True)  # fails if it is a file

@@ -16,6 +16,7 @@ from tests.system.client_faults.scenario import Scenario, Violation, require
 
 def data_is_not_flushed() -> None:
     fsync.sync_data = lambda *_: None
+    fsync.sync_disposable = lambda _: None
 
 
 def names_are_not_flushed() -> None:
