@@ -52,7 +52,12 @@ from raftfs.errors import (
 )
 from raftfs.models import Version
 from raftfs.models.replication import WithheldEntry, WithheldPage
-from raftfs.models.transactions import AmendVersionOperation, ImportMarkerOperation, ImportRemovalOperation
+from raftfs.models.transactions import (
+    AmendVersionOperation,
+    ImportDirectoryOperation,
+    ImportMarkerOperation,
+    ImportRemovalOperation,
+)
 
 log = logging.getLogger(__name__)
 
@@ -250,6 +255,7 @@ class _Restore:
 
     async def _repair(self, pending: Sequence[str]) -> None:
         """Repair the histories of these paths, and drop them from the journal unless that fails."""
+        await self._reveal(pending)
         repairs = dict[str, Repair]()
         for _ in range(_ROUNDS_MAX):
             previous = repairs
@@ -269,6 +275,42 @@ class _Restore:
         for path in pending:
             self._fail(path, "its history keeps changing")
 
+    async def _reveal(self, released: Sequence[str]) -> None:
+        """A bucket hides the versions that are older than itself, so one that was created again is backdated."""
+        hidden_ms = dict[str, list[int]]()  # by bucket
+        for path, history in (await read_histories(self._client, released)).items():
+            bucket = buckets.bucket_of(path)
+            if bucket is None or bucket not in self._versioned:
+                continue
+            listed = {one.record.version_id for one in history.versions}
+            for entry in ReleasedPath(*self._journal.released[path]).withheld:
+                if not entry.is_by_product and entry.version_id not in listed:
+                    hidden_ms.setdefault(bucket, []).append(entry.modified_ms)
+        for bucket, times_ms in hidden_ms.items():
+            await self._backdate(bucket, min(times_ms))
+
+    async def _backdate(self, bucket: str, before_ms: int) -> None:
+        former = [one for one in self._predecessors[bucket] if (one.ended_ms or 0) >= before_ms]
+        inodes = {one.inode for one in former}
+        async for page in iter_pages(self._client, paths.ROOT):
+            if any(entry.inode in inodes and entry.path != bucket for entry in page.entries):
+                return  # it was renamed, so its versions belong to a bucket that still exists
+        current = await self._client.stat(bucket)
+        if current.created_ms < before_ms:
+            return
+        configuration = buckets.reserved_part(current.metadata)  # the operation keeps it
+        txn = Transaction()
+        txn._add_operation(
+            ImportDirectoryOperation,
+            path=bucket,
+            created_ms=max(0, min([before_ms, *(one.created_ms for one in former)]) - 1),
+            modified_ms=current.modified_ms,
+            metadata={key: value for key, value in current.metadata.items() if key not in configuration},
+            public=current.public,
+            names_changed_ms=current.names_changed_ms,
+        )
+        await self._client.commit(txn)
+
     def _finish(self, history: KeyHistory) -> None:
         released = ReleasedPath(*self._journal.released[history.path])
         bucket = buckets.bucket_of(history.path)
@@ -277,8 +319,8 @@ class _Restore:
         if bucket in self._versioned and wanted and not wanted & listed and not released.count_restored(history):
             self._fail(
                 history.path,
-                f"{bucket} does not list its versions. A bucket that was deleted and created again after the promotion "
-                "hides them until you rename it and rename it back with `raftfs mv`",
+                f"{bucket} hides its versions as those of an earlier bucket. If that was renamed, give it this name "
+                f"again. If it was deleted after the promotion, rename {bucket} and rename it back with `raftfs mv`",
             )
             return
         del self._journal.released[history.path]
