@@ -270,14 +270,15 @@ async def test_backup_key_cannot_destroy_a_version(world: CanaryCluster) -> None
 
 
 async def test_upload_key_can_put_a_private_tree_into_a_bucket(world: CanaryCluster, tmp_path: Path) -> None:
-    tmp_path.chmod(0o700)
-    (tmp_path / "d").mkdir(0o700)
-    (tmp_path / "d/f").touch(0o600)
+    local = tmp_path / "tree"
+    local.mkdir(0o700)
+    (local / "d").mkdir(0o700)
+    (local / "d/f").touch(0o600)
     async with AsyncClient(world.url, token=ROOT) as root:
         await root.buckets.create("private-trees")
         token = await root.admin.tokens.create("private-trees", ["put:/private-trees"])
         async with AsyncClient(world.url, token=token) as key:
-            await key.put_tree(tmp_path, "/private-trees")
-            await key.put_tree(tmp_path, "/private-trees")
+            await key.put_tree(local, "/private-trees")
+            await key.put_tree(local, "/private-trees")
         assert (await root.stat("/private-trees/d")).metadata == {"mode": "040700"}
         assert (await root.stat("/private-trees/d/f")).metadata == {"mode": "0100600"}
