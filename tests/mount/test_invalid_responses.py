@@ -102,7 +102,9 @@ def test_append_with_an_invalid_response_is_applied_once(
 def test_append_is_applied_once_if_its_resend_is_turned_away(
     place: SharedDirectory, tmp_path: Path, status: int, code: str
 ) -> None:
-    problem = json.dumps({"code": code, "status": status, "title": code, "detail": code, "outcome": "not_applied"})
+    problem = json.dumps(
+        {"type": "about:blank", "code": code, "status": status, "title": code, "detail": code, "outcome": "not_applied"}
+    )
     head = f"HTTP/1.1 {status} No\r\nContent-Type: application/problem+json\r\nContent-Length: {len(problem)}\r\n"
     with GarblingProxy(place.fs.options.endpoints[0]) as proxy:
         mounted = MountProcess(tmp_path / "soft", f"{proxy.url}:{place.path}", "--no-direct", "-o", "soft,timeo=30")
