@@ -85,6 +85,7 @@ class HttpConnection(asyncio.Protocol):
         self._head: RequestHead | None = None  # head of a request whose body is incomplete
         self._ticket: Ticket | None = None  # of the next request, until it is dispatched
         self._queued_head: RequestHead | None = None  # of that request, while it waits for admission
+        self._was_upload_queued = False  # then the next request will probably be one that has to wait, too
         self._collector: BodyCollector | None = None  # the bytes after ``_buffer``, if that body is a medium one
         self._incoming: IncomingBody | None = None  # the streamed body of the current request
         self._discarder: BodyDiscarder | None = None  # of the body of a request that was not admitted
@@ -262,6 +263,7 @@ class HttpConnection(asyncio.Protocol):
             return True
         self._clear_partial_request()
         self._queued_head = head
+        self._was_upload_queued = (size or 0) > PLAIN_BODY_BYTES_MAX
         held_bytes = len(self._buffer)
         missing_bytes = _end_of(head) - held_bytes
         if missing_bytes > 0:
@@ -320,7 +322,6 @@ class HttpConnection(asyncio.Protocol):
             discarder.close()
             self._discarder = None
             self.write_response(Overloaded.status, b"")  # it has been sent; this continues with the next request
-            self._shorten_next_read()
 
     def _shorten_next_read(self) -> None:
         transport = self._transport
@@ -573,6 +574,9 @@ class HttpConnection(asyncio.Protocol):
         elif self._buffer:
             transport.resume_reading()
             self._start_next_request()
+        elif self._was_upload_queued:
+            self._was_upload_queued = False
+            self._shorten_next_read()
 
     async def send(self, response: Response, first: bytes) -> int:
         transport = self._require_transport()
