@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from raftfs import HistoryPolicy
 from tests.s3.conftest import Endpoint, run_endpoint
 from tests.support.clusters import wait_until
 from tests.support.pruning import is_pruned
@@ -96,3 +97,16 @@ def test_new_bucket_stays_empty_after_the_rename_is_pruned(s3: Any, bucket: str,
     tenant = endpoint.client("tenant", fs.token_create("tenant", [f"writer:/{bucket}"], s3=True))
     check_is_empty(tenant, bucket, old_ids)
     assert len(fs.history(f"/{bucket}/d/k").versions) == 2
+
+
+@pytest.mark.parametrize("policy", [None, HistoryPolicy()])
+def test_version_is_deleted_from_a_bucket_that_was_restored_in_place(
+    endpoint: Endpoint, s3: Any, bucket: str, policy: HistoryPolicy | None
+) -> None:
+    fs = endpoint.fs
+    fs.admin.history_policies.set(f"/{bucket}", policy)
+    s3.put_object(Bucket=bucket, Key="d/k", Body=b"data")
+    fs.trash.restore(f"/{bucket}", revision=fs.revision(), replace=True)
+    create_versioned(s3, bucket)
+    s3.delete_object(Bucket=bucket, Key="d/k", VersionId="null")
+    assert "null" not in listed_ids(s3, bucket)

@@ -22,9 +22,9 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state.commands import Forget, ImportDeleteMarker, Transaction
 from raftfs.server.state.queries.former_buckets import BOUNDARY_ID_PREFIX, FormerBucketEntries
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan, is_file_or_delete_marker
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
 from raftfs.server.state.storage.schema import load_meta
-from raftfs.server.state.version_tables.history_policies import load_bucket_deletion
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
 
@@ -60,8 +60,10 @@ async def confine_to_present_bucket(
 def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
     path = command.path
     meta = load_meta(db)
-    former = FormerBucketEntries(db, path, load_versioning(db, path))
-    older = PathHistory(db, meta.revision).iter_versions_and_deletions(path, former.last_revision + 1)
+    versioning = load_versioning(db, path)
+    history = PathHistory(db, meta.revision)
+    former = FormerBucketEntries(db, path, versioning)
+    older = history.iter_versions_and_deletions(path, former.last_revision + 1)
     newest = next((one for one in older if is_file_or_delete_marker(one) and one in former), None)
     if newest is None:
         return _Confinement(command.version_ids)
@@ -71,6 +73,14 @@ def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
         return _Confinement(own_ids)
     assert newest.until is not None, "it has ended"
     assert newest.ended_ms is not None
-    if newest.until <= load_bucket_deletion(db, path):  # the state machine knows of that
+    if newest in ReplacedNulls(db, history, path, versioning):  # the state machine never reinstates it
+        return _Confinement(own_ids)
+    if _has_direct_successor(history, path, newest.until):  # no position is free, and no rename came in between
         return _Confinement(own_ids)
     return _Confinement(own_ids, ImportDeleteMarker(path, newest.until, newest.ended_ms))
+
+
+def _has_direct_successor(history: PathHistory, path: str, end: int) -> bool:
+    """Return True if another version arrived at the revision ``end``, as when a bucket is restored in place."""
+    entry = next(filter(is_file_or_delete_marker, history.iter_versions_and_deletions(path, end + 1)), None)
+    return isinstance(entry, VersionSpan) and entry.since == end
