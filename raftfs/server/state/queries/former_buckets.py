@@ -95,11 +95,18 @@ class FormerBucketEntries:
             " ORDER BY rev_from DESC LIMIT 1",
             (ROOT_INODE, self._bucket[1:], end),
         ).fetchone()
-        if row is None:
-            return False
-        inode, until, was_deleted = row
-        if was_deleted or until < end:
-            return False
+        while row is not None:
+            inode, until, was_deleted = row
+            if until < end or not self._is_another_bucket(present, inode):
+                return False
+            if not was_deleted:
+                return True
+            # A directory that replaces a bucket in place takes over its versions.
+            query = "SELECT inode, rev_to, gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?"
+            row = self._db.execute(f"{query} AND rev_to > rev_from", (ROOT_INODE, self._bucket[1:], until)).fetchone()
+        return False
+
+    def _is_another_bucket(self, present: _Tenure, inode: int) -> bool:
         former = self._db.execute("SELECT created_ms, metadata FROM version WHERE inode = ?", (inode,)).fetchone()
         if former is None:
             return False
