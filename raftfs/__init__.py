@@ -123,7 +123,7 @@ if TYPE_CHECKING:
     from raftfs.server.node import Node as Node
     from raftfs.testing import LocalCluster as LocalCluster
 
-__version__ = "0.4.0"
+__version__ = "0.4.1"
 
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """

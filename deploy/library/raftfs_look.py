@@ -69,7 +69,7 @@ EXAMPLES = r"""
 - name: See whether the peers answer, and what is here
   raftfs_look:
     root: /opt/raftfs
-    release: 0.4.0
+    release: 0.4.1
     wheel: 5f0c1b0e
     python: /usr/bin/python3
     config: /etc/raftfs/node.toml
