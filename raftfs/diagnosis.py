@@ -384,7 +384,19 @@ async def _add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosi
             findings.append(replace(finding, do="; ".join(advice[finding.where])))
         else:
             findings.append(finding)
+    findings += _find_growing_histories(usage)
     return replace(found, findings=tuple(findings), usage=tuple(usage))
+
+
+def _find_growing_histories(usage: Sequence[MemberUsage]) -> list[HealthProblem]:
+    """Report each bucket once, for the member with the least free space."""
+    findings: dict[str, HealthProblem] = {}
+    for member in sorted(usage, key=lambda member: member.free_bytes or 0):
+        for history in member.histories:
+            if history.will_fill_disk and history.bucket not in findings:
+                what = f"{history.describe()}, and will fill the disk if it keeps growing"
+                findings[history.bucket] = HealthProblem("warning", "history", member.id, what, history.advise())
+    return list(findings.values())
 
 
 def explain_unknown_usage(error: RaftfsError) -> str:

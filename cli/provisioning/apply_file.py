@@ -190,6 +190,7 @@ class DirectorySpec(ConfigModel):
     tags: dict[str, str] | None = None
     ownership: ObjectOwnership | None = None
     block_public: PublicAccessBlock | None = None
+    expendable_history: bool | None = None
 
     @property
     def is_bucket(self) -> bool:
@@ -215,13 +216,17 @@ class DirectorySpec(ConfigModel):
             given["ownership"] = self.ownership
         if self.block_public is not None:
             given["public_access_block"] = self.block_public
+        if self.expendable_history is not None:
+            given["expendable_history"] = self.expendable_history
         return build_model(BucketSettings, **given)
 
     def _check(self) -> None:
         if (self.versioning, self.cors) != (None, None) and not self.is_bucket:
             raise ValueError(f"versioning and cors apply only to buckets (top-level directories), not to {self.path}")
         if self.bucket_settings().setting_names and not self.is_bucket:
-            raise ValueError(f"tags, ownership and block_public apply only to buckets, not to {self.path}")
+            raise ValueError(
+                f"expendable_history, tags, ownership and block_public apply only to buckets, not to {self.path}"
+            )
         if self.default_retention is not None and not self.object_lock:
             raise ValueError("default_retention requires object_lock = true")
         if self.object_lock and self.versioning is False:

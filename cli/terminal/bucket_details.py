@@ -25,6 +25,7 @@ def describe_bucket(bucket: Bucket) -> list[str]:
         "quota": _describe_quota(usage),
         "versioning": [describe_versioning(bucket)],
         "history_policy": [describe_policy(bucket.history_policy)],
+        "expendable_history": ["yes" if _is_history_expendable(bucket) else "no"],
         "object_lock": [_describe_object_lock(bucket.object_lock)],
         "public": [_describe_public_access(bucket)],
         "public_access_block": _describe_block(bucket.public_access_block),
@@ -47,6 +48,17 @@ def describe_versioning(bucket: Bucket) -> str:
     if "versioning" in bucket.errors:
         return "ERROR"
     return (bucket.versioning or "off").lower()
+
+
+def describe_history(bucket: Bucket) -> str:
+    """Return how the bucket's history differs from the cluster's."""
+    if bucket.history_policy is None and _is_history_expendable(bucket):
+        return "expendable"
+    return describe_policy(bucket.history_policy)
+
+
+def _is_history_expendable(bucket: Bucket) -> bool:
+    return bool(bucket.expendable_history) and bucket.versioning is None and "versioning" not in bucket.errors
 
 
 def _describe_quota(quota: Quota) -> list[str]:

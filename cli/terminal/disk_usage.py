@@ -38,5 +38,18 @@ def _table(members: Sequence[MemberUsage]) -> list[str]:
     rows = [("USE", *(member.id for member in members))]
     for kind, label in labels.items():
         rows.append((label, *(output.human_bytes(of_member.get(kind, 0)) for of_member in sizes)))
+        if kind == "history":
+            rows += _history_rows(members)
     rows.append(("free, including the reserve", *(output.human_bytes(member.free_bytes or 0) for member in members)))
     return output.align_columns(rows, right=range(1, len(members) + 1))
+
+
+def _history_rows(members: Sequence[MemberUsage]) -> list[tuple[str, ...]]:
+    """A member reports only its largest histories, so the size of another one is unknown."""
+    histories = {one.bucket: one for member in members for one in member.histories}
+    sizes = [{one.bucket: output.human_bytes(one.bytes) for one in member.histories} for member in members]
+    rows = []
+    for bucket, history in histories.items():
+        label = f"  in {bucket} (expendable)" if history.is_expendable else f"  in {bucket}"
+        rows.append((label, *(of_member.get(bucket, "-") for of_member in sizes)))
+    return rows

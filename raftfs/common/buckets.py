@@ -13,6 +13,8 @@ from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
+
 NULL_ID: Final = "null"
 """The version ID of what was written while versioning was not enabled. A key has at most one such version."""
 NO_ALIAS: Final = 2**63
@@ -20,6 +22,7 @@ NO_ALIAS: Final = 2**63
 
 VERSIONING_KEY: Final = "s3:versioning"
 TOGGLES_KEY: Final = "s3:versioned"
+EXPENDABLE_KEY: Final = "s3:expendable-history"
 SETTING_KEYS: Final[Mapping[str, str]] = {
     "versioning": VERSIONING_KEY,
     "cors": "s3:cors",
@@ -27,9 +30,12 @@ SETTING_KEYS: Final[Mapping[str, str]] = {
     "notifications": "s3:notification",
     "ownership": "s3:ownership",
     "public_access_block": "s3:public-access-block",
+    "expendable_history": EXPENDABLE_KEY,
 }
 """Maps each field of ``BucketConfiguration`` to its key."""
 RESERVED_KEYS: Final = frozenset({TOGGLES_KEY, *SETTING_KEYS.values()})
+S3_KEYS: Final = RESERVED_KEYS - {EXPENDABLE_KEY}
+"""The reserved keys of the settings that S3 has too."""
 CREATION_MARK: Final[Mapping[str, str]] = {"s3:bucket": "created"}
 """The metadata of a directory that was created as a bucket, which a failback looks for. It is not a reserved key."""
 
@@ -80,6 +86,8 @@ class BucketConfiguration(msgspec.Struct, frozen=True):
     notifications: list[NotificationRule] | None = None
     ownership: ObjectOwnership | None = None
     public_access_block: PublicAccessBlock | None = None
+    # UNSET is not encoded, so a request that is retried across an upgrade keeps its fingerprint.
+    expendable_history: bool | msgspec.UnsetType | None = msgspec.UNSET
 
 
 class MalformedSetting(ValueError):
@@ -179,7 +187,8 @@ def _is_revision(text: str) -> bool:
 
 def decode_configuration(metadata: Mapping[str, str]) -> BucketConfiguration:
     """Return the configuration in the metadata of a bucket's directory. Raises MalformedSetting."""
-    return BucketConfiguration(**{name: decode_setting(metadata, name) for name in SETTING_KEYS})
+    names = [name for name, key in SETTING_KEYS.items() if key in metadata]
+    return BucketConfiguration(**{name: decode_setting(metadata, name) for name in names})
 
 
 def decode_setting(metadata: Mapping[str, str], name: str) -> Any:
@@ -199,6 +208,8 @@ def decode_setting(metadata: Mapping[str, str], name: str) -> Any:
                 return msgspec.json.decode(text, type=dict[str, str])
             case "notifications":
                 return msgspec.json.decode(text, type=list[NotificationRule])
+            case "expendable_history":
+                return msgspec.json.decode(text, type=bool)
             case _:
                 return _decode_access_block(text)
     except (msgspec.MsgspecError, RecursionError):
@@ -219,7 +230,9 @@ def encode_settings(values: BucketConfiguration, names: Collection[str]) -> dict
 
 
 def _encode_setting(value: object) -> str | None:
-    if value is None or isinstance(value, str):
+    if value is None or value is msgspec.UNSET:
+        return None
+    if isinstance(value, str):
         return value
     if isinstance(value, PublicAccessBlock):
         enabled = [name for name in value.__struct_fields__ if getattr(value, name)]
@@ -227,9 +240,19 @@ def _encode_setting(value: object) -> str | None:
     return msgspec.json.encode(value).decode()
 
 
-def reserved_part(metadata: Mapping[str, str]) -> dict[str, str]:
-    return {key: value for key, value in metadata.items() if key in RESERVED_KEYS}
+def is_history_expendable(metadata: Mapping[str, str]) -> bool:
+    """Return True if a bucket's ordinary history may be pruned early. With versioning, S3 clients rely on it."""
+    return metadata.get(EXPENDABLE_KEY) == "true" and VERSIONING_KEY not in metadata
 
 
-def without_reserved_keys(metadata: Mapping[str, str]) -> dict[str, str]:
-    return {key: value for key, value in metadata.items() if key not in RESERVED_KEYS}
+def reserved_keys(format: int) -> frozenset[str]:
+    """Return the keys that the state machine reserves in a data format."""
+    return RESERVED_KEYS if format >= Since.EXPENDABLE_HISTORY else S3_KEYS
+
+
+def reserved_part(metadata: Mapping[str, str], keys: Collection[str] = RESERVED_KEYS) -> dict[str, str]:
+    return {key: value for key, value in metadata.items() if key in keys}
+
+
+def without_reserved_keys(metadata: Mapping[str, str], keys: Collection[str] = RESERVED_KEYS) -> dict[str, str]:
+    return {key: value for key, value in metadata.items() if key not in keys}

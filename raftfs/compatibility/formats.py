@@ -72,3 +72,5 @@ class Since:
     POLICY_RULES: Final = 7  # access policies that deny, or that depend on the user's name; grants with a wildcard
     STANDBY_PROTECTS_TAGS: Final = 7  # those of noncurrent versions; before, only access control did
     LOCKS_AT_DIRECTORY: Final = 7  # a locked version at the path of a directory with object lock prevents its deletion
+
+    EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats

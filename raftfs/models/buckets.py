@@ -128,6 +128,7 @@ class BucketSettings(_Request):
     notifications: list[NotificationRule] | None = None
     ownership: ObjectOwnership | None = None
     public_access_block: PublicAccessBlock | None = None
+    expendable_history: bool | None = None
 
     @property
     def setting_names(self) -> list[str]:
@@ -206,7 +207,7 @@ class BucketPatch(BucketSettings):
 
 class BucketRequest(BucketSettings):
     """The body of ``PUT /v1/buckets/{name}``: the settings of a new bucket. ``object_lock`` enables object lock and
-    versioning, and requires the admin role for the bucket.
+    versioning, and requires the admin role for the bucket. Without either, ``expendable_history`` defaults to true.
     """
 
     object_lock: ObjectLockConfigRequest | None = None
@@ -251,7 +252,10 @@ class HistoryPolicyList(_Response):
 class Bucket(_Response):
     """A bucket, which is a top-level directory, with its settings and usage. A setting is null if it is not configured.
 
-    - ``revision``: changes with the settings from ``versioning`` to ``public_access_block``.
+    - ``revision``: changes with the settings from ``versioning`` to ``expendable_history``.
+    - ``expendable_history``: if true, and without versioning, its ordinary history is pruned when a disk runs low.
+    - ``history_bytes``: the data that only that history needs; an estimate in a large store. Null unless a listing
+      with ``history_bytes=true`` has measured it in time.
     - ``errors``: a message for each of those settings whose stored value is malformed, by name. Such a setting is
       shown as null, and can be set again.
     - ``history_policy``: the policy that applies to the bucket. Without one, it has only the cluster's history.
@@ -271,6 +275,8 @@ class Bucket(_Response):
     notifications: list[NotificationRule] | None = None
     ownership: ObjectOwnership | None = None
     public_access_block: PublicAccessBlock | None = None
+    expendable_history: bool | None = None
+    history_bytes: int | None = None
     errors: dict[str, str] = Field(default_factory=dict)
     history_policy: HistoryPolicy | None = None
     public: bool = False

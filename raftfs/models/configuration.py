@@ -113,6 +113,7 @@ class BucketRecord(PathRecord):
     notifications: list[NotificationRule] | None = None
     ownership: ObjectOwnership | None = None
     public_access_block: PublicAccessBlock | None = None
+    expendable_history: bool | None = None
 
 
 class LockRecord(PathRecord):
@@ -312,6 +313,7 @@ class ConfigurationPage(_Response):
     - ``configuration``: a ``Configuration``, whose last section may continue on the next page.
     - ``withheld``: the number of records in each section that needs ``admin:/`` and is not exported.
     - ``malformed``: the settings of buckets that are left out because their stored values are invalid.
+    - ``expendable_history``: that field of the buckets, by path. Older releases would reject a record that has it.
     - ``stamp``: identifies the time of the read. ``unchanged``: nothing has changed since the stamp in the request.
     - ``next``: the ``cursor`` parameter for the next page, if there is one.
     """
@@ -319,9 +321,20 @@ class ConfigurationPage(_Response):
     configuration: dict[str, Any]
     withheld: dict[str, int] = Field(default_factory=dict)
     malformed: list[str] = Field(default_factory=list)
+    expendable_history: dict[str, bool] = Field(default_factory=dict)
     stamp: str
     unchanged: bool = False
     next: str | None
+
+    def joined_configuration(self) -> dict[str, Any]:
+        """Return ``configuration`` with all fields of its buckets."""
+        if not self.expendable_history:
+            return self.configuration
+        records = [
+            {**record, "expendable_history": self.expendable_history.get(record["path"])}
+            for record in self.configuration["buckets"]
+        ]
+        return {**self.configuration, "buckets": records}
 
 
 class SealedSecrets(_Response):

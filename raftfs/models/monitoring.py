@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Annotated, Literal
 
 from pydantic import Field
@@ -47,10 +48,34 @@ class DiskUse(_Response):
     bytes: int
 
 
+class BucketHistory(_Response):
+    """The ``bytes`` on a member's disk that only the ordinary history of a ``bucket`` needs.
+
+    - ``is_expendable``: this history is pruned when a disk runs low.
+    - ``will_fill_disk``: it is not, and is larger than the free space, or would outgrow that before it expires.
+    """
+
+    bucket: str
+    bytes: int
+    is_expendable: bool
+    will_fill_disk: bool
+
+    def describe(self) -> str:
+        return f"the history of the bucket {self.bucket} uses {human_bytes(self.bytes)}"
+
+    def advise(self) -> str:
+        name = shlex.quote(self.bucket)
+        return (
+            f"let it be pruned when disks run low, with `raftfs bucket set {name} --expendable-history`, or erase its "
+            f"deleted files with `raftfs trash empty /{name}`"
+        )
+
+
 class MemberUsage(_Response):
     """What uses the disk of a member. Shared data is counted once.
 
     - ``unknown``: why the member has not reported its usage; null if it has.
+    - ``histories``: the buckets with the largest shares of the use ``history``, largest first.
     - ``free_bytes``: the free space, including the reserve.
     - ``is_estimate``: true if the sizes come from a sample, as they do in a large store.
     - ``age_s``: the time since the measurement began.
@@ -60,6 +85,7 @@ class MemberUsage(_Response):
     id: str
     unknown: str | None = None
     uses: list[DiskUse] = Field(default_factory=list)
+    histories: list[BucketHistory] = Field(default_factory=list)
     free_bytes: int | None = None
     is_estimate: bool = False
     age_s: int = 0

@@ -118,3 +118,15 @@ async def test_versions_of_a_renamed_bucket_are_restored_only_with_it(
     with closing(backup.open_source(tmp_path / "first")) as source:
         await backup.restore_paths(site, source, ["/docs"])
     assert all([await site.find_version("/docs/plan", one) for one in ids])
+
+
+async def test_restores_keep_whether_the_history_is_expendable(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    old, new = sites
+    await old.buckets.create("expendable")
+    await old.buckets.create("retained", expendable_history=None)
+    await backup.create(old, tmp_path / "backup")
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        await backup.restore(new, source)
+        for name in ("expendable", "retained"):
+            await backup.restore_paths(new, source, [f"/{name}"], to=f"/{name}-copy")
+    assert [one.name for one in await new.buckets.list() if one.expendable_history] == ["expendable", "expendable-copy"]

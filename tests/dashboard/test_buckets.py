@@ -167,6 +167,22 @@ def test_edits_keep_what_someone_else_changed_meanwhile(
 
 
 @pytest.mark.deep
+def test_history_size_is_shown_and_expendable_history_is_turned_off(
+    browser: Browser, cluster: LocalCluster, client: Client, s3: Any
+) -> None:
+    s3.create_bucket(Bucket="metrics")
+    for body in (bytes(123), b""):
+        s3.put_object(Bucket="metrics", Key="block", Body=body)
+    log_in(browser, cluster, "buckets")
+    browser.find(".table tr", "123 B Off Expendable No")
+    browser.click(".table a", "metrics")
+    press(browser, "Turn off: Expendable history")
+    submit(browser, "Turn off")
+    browser.find(SETTING, "even if they fill the disks")
+    assert client.buckets.show("metrics").expendable_history is False
+    client.buckets.delete("metrics", force=True)
+
+
 def test_only_permitted_actions_are_offered(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("read", "write", "hidden"):
         client.create_bucket(name)
@@ -184,6 +200,7 @@ def test_only_permitted_actions_are_offered(browser: Browser, cluster: LocalClus
         assert offered(browser) == [
             "Delete bucket",
             "Enable: Versioning",
+            "Turn off: Expendable history",
             "Make public: Public access",
             "Edit: Public access block",
             "Edit: CORS",

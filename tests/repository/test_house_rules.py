@@ -193,9 +193,12 @@ EXEMPT_CONSTANTS = {
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/database_view": {"STATE_READER_CACHE_BYTES", "_BACKFILL_ATTEMPTED_OFFSET", "_PREFETCH_BYTES"},
+    "table_scan": {"USAGE_ROWS_PER_READ"},
     "tables/name_prefetch": {"BATCH_MAX"},
     "tables/batch_insert": {"_ROWS_PER_INSERT"},
-    "tables/namespace": {"PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX", "_PATH_DIGEST_BYTES"},
+    "tables/namespace": {
+        "GONE_INCOMPLETE", "PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX", "_PATH_DIGEST_BYTES",
+    },
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},

@@ -21,9 +21,8 @@ from raftfs_cli.arguments.completion import complete_bucket_name, complete_local
 from raftfs_cli.arguments.store_paths import to_store_path
 from raftfs_cli.commands.files.history_policies import change_limits, confirm_lowering
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.bucket_details import describe_bucket, describe_versioning
+from raftfs_cli.terminal.bucket_details import describe_bucket, describe_history, describe_versioning
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
-from raftfs_cli.terminal.history_policy import describe_policy
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -49,6 +48,13 @@ _Name = Annotated[
         metavar="NAME", help="The bucket's name.", autocompletion=complete_bucket_name, callback=_strip_to_name
     ),
 ]
+_ExpendableHistory = Annotated[
+    bool | None,
+    typer.Option(
+        "--expendable-history/--no-expendable-history",
+        help="Prune the oldest history of this unversioned bucket when a disk runs low.",
+    ),
+]
 _ObjectLock = Annotated[
     bool,
     typer.Option("--object-lock", help="Enable object lock and versioning. Neither can be disabled afterwards."),
@@ -62,7 +68,10 @@ def create(
     versioning: Annotated[bool, typer.Option("--versioning", help="Enable versioning, and keep all versions.")] = False,
     object_lock: _ObjectLock = False,
 ) -> None:
-    """Create a private bucket. `raftfs bucket set` changes its other settings."""
+    """Create a private bucket. `raftfs bucket set` changes its other settings.
+
+    Without versioning, its history is expendable: old versions and deleted files are pruned early if a disk runs low.
+    """
     settings: dict[str, Any] = {"versioning": "Enabled"} if versioning else {}
     bucket = connection.run_with_client(lambda client: client.buckets.create(name, object_lock=object_lock, **settings))
     output.result(bucket, f"created bucket {bucket.name}")
@@ -73,21 +82,22 @@ def create(
 @connection.with_client_options
 def list_buckets() -> None:
     """List the buckets with their usage and main settings."""
-    found = connection.run_with_client(lambda client: client.buckets.list())
+    found = connection.run_with_client(lambda client: client.buckets.list(history_bytes=True))
     rows = [
         (
             one.name,
             one.quota.files,
             output.human_bytes(one.quota.bytes),
             output.human_bytes(one.quota.kept_bytes),
+            "?" if one.history_bytes is None else output.human_bytes(one.history_bytes),
             describe_versioning(one),
-            describe_policy(one.history_policy),
+            describe_history(one),
             "yes" if one.is_public else "no",
         )
         for one in found
     ]
-    heads = ("NAME", "FILES", "SIZE", "KEPT", "VERSIONING", "HISTORY", "PUBLIC")
-    output.result({"buckets": found}, *output.format_table(heads, rows, right=[1, 2, 3]))
+    heads = ("NAME", "FILES", "SIZE", "KEPT", "HISTORY SIZE", "VERSIONING", "HISTORY", "PUBLIC")
+    output.result({"buckets": found}, *output.format_table(heads, rows, right=[1, 2, 3, 4]))
 
 
 @app.command()
@@ -121,6 +131,7 @@ def set_(
     ] = None,
     history_age: Annotated[str | None, typer.Option(metavar="AGE", help=history_limits.AGE_HELP)] = None,
     history_versions: Annotated[str | None, typer.Option(metavar="N", help=history_limits.VERSIONS_HELP)] = None,
+    expendable_history: _ExpendableHistory = None,
     public: Annotated[
         bool | None,
         typer.Option("--public/--private", help="Let anyone list and read it, or remove its public ACL and policy."),
@@ -165,6 +176,8 @@ def set_(
         public=public,
         policy=None if policy is None else _read_policy(policy, name),
     )
+    if expendable_history is not None:
+        changes.settings["expendable_history"] = expendable_history
     if changes == _Changes():
         raise typer.BadParameter("specify at least one setting")
     if changes.history:
@@ -281,6 +294,11 @@ async def _apply_changes(client: AsyncClient, name: str, changes: _Changes) -> B
     present = await client.buckets.show(name)
     if changes.public and changes.settings.get("ownership", present.ownership) == "BucketOwnerEnforced":
         raise Conflict("the ownership BucketOwnerEnforced disables ACLs: use --policy, or change --ownership")
+    is_versioned = present.versioning or changes.settings.get("versioning") or changes.object_lock
+    if changes.settings.get("expendable_history") and is_versioned:
+        raise Conflict(
+            "the history of a versioned bucket cannot be expendable: delete its old versions with a lifecycle rule"
+        )
     done = []
     try:
         async for subject in _run_steps(client, present, changes):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TypedDict, Unpack
 
 from raftfs.client.api import legacy
@@ -47,6 +48,7 @@ class BucketChanges(TypedDict, total=False):
     notifications: Sequence[NotificationRule | stored.NotificationRule] | None
     ownership: ObjectOwnership | None
     public_access_block: PublicAccessBlock | stored.PublicAccessBlock | None
+    expendable_history: bool | None
 
 
 class Buckets(Namespace[C]):
@@ -64,19 +66,21 @@ class Buckets(Namespace[C]):
         **settings: Unpack[BucketChanges],
     ) -> Bucket:
         """Atomically create a private bucket with the ``settings`` of ``set``. ``object_lock`` enables object
-        lock and versioning, and requires the admin role. Raises AlreadyExists, and InvalidRequest for a name that S3
-        does not allow."""
+        lock and versioning, and requires the admin role. Without versioning, ``expendable_history`` defaults to True.
+        Raises AlreadyExists, and InvalidRequest for a name that S3 does not allow."""
         lock = ObjectLockConfigRequest() if object_lock else None
         body = build_model(BucketRequest, object_lock=lock, **settings)
         return await self._write("PUT", _bucket_url(name), body, Bucket, timeout)
 
     @call(was="buckets")
-    async def list(self, *, timeout: float | None = None) -> builtins.list[Bucket]:
-        """Return the buckets that you have permission to read, sorted by name."""
+    async def list(self, *, history_bytes: bool = False, timeout: float | None = None) -> builtins.list[Bucket]:
+        """Return the buckets that you have permission to read, sorted by name. ``history_bytes``: also measure their
+        histories, which can take seconds."""
         found = list[Bucket]()
         cursor = None
         while True:
-            page = await self._get("/v1/buckets", BucketList, timeout, cursor=cursor)
+            get_page = partial(self._get, "/v1/buckets", BucketList, timeout, cursor=cursor)
+            page = await (legacy.get_with_history_bytes(get_page) if history_bytes else get_page())
             found += page.buckets
             if page.next is None:
                 return found
@@ -103,6 +107,7 @@ class Buckets(Namespace[C]):
         - ``tags``: a dictionary that replaces all tags.
         - ``ownership``: "BucketOwnerEnforced" disables ACLs; "BucketOwnerPreferred" and "ObjectWriter" allow them.
         - ``public_access_block``: a ``PublicAccessBlock``.
+        - ``expendable_history``: True lets the history of an unversioned bucket be pruned when a disk runs low.
         - ``if_match``: raise PreconditionFailed unless the bucket has this ``revision``.
 
         The other properties of a bucket have their own calls: ``admin.history_policies.set``, ``shares.create`` with

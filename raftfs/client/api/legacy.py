@@ -1,4 +1,4 @@
-"""Support for servers of releases up to 0.3.0: how they report a missing feature, and what the client does instead.
+"""Support for servers of releases up to 0.4.1: how they report a missing feature, and what the client does instead.
 
 Each entry names the releases that need it. To drop them, delete the entry, and the type checker finds its callers.
 ``raftfs.client.legacy`` has the fallbacks that are built from the client's own methods.
@@ -80,6 +80,14 @@ async def send_page_request(send: Callable[[Request], Awaitable[T]], request: Re
             return await send(replace(request, query={**request.query, "skip_pruned": "true"}))
         except InvalidRequest:
             raise error from None
+
+
+async def get_with_history_bytes(get_page: Callable[..., Awaitable[T]]) -> T:
+    """Releases up to 0.4.1 reject the parameter ``history_bytes``, so the sizes stay unknown."""
+    try:
+        return await get_page(history_bytes="true")
+    except InvalidRequest:
+        return await get_page()
 
 
 async def current_bookmark(read_revision: Callable[[], Awaitable[StoreRevision]], after: Bookmark | None) -> Bookmark:

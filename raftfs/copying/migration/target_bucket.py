@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs import errors
-from raftfs.common.buckets import SETTING_KEYS, without_reserved_keys
+from raftfs.common.buckets import S3_KEYS, SETTING_KEYS, without_reserved_keys
 from raftfs.copying.migration.policy import canonical_text
 from raftfs.copying.migration.report import CHANGED_IN_TARGET, IMPORTER, ImportRun
 from raftfs.copying.migration.settings import SourceBucket
@@ -37,7 +37,7 @@ from raftfs.models.configuration import (
 )
 
 _RECEIPT_KEY: Final = "s3:import"
-_BUCKET_FIELDS: Final = {field.replace("_", "-"): field for field in SETTING_KEYS}
+_BUCKET_FIELDS: Final = {field.replace("_", "-"): field for field, key in SETTING_KEYS.items() if key in S3_KEYS}
 """Name of a setting → field of ``BucketRecord``."""
 
 RESTRICTIONS: Final = ("versioning", "object-lock", "public-access-block", "ownership")

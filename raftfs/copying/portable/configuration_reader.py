@@ -90,7 +90,7 @@ class ConfigurationPoller:
     def _join_pages(self, pages: list[ConfigurationPage], omissions: Omissions) -> Configuration:
         fields: dict[str, Any] = {}
         for page in pages:
-            for name, value in page.configuration.items():
+            for name, value in page.joined_configuration().items():
                 fields[name] = fields[name] + value if name in fields else value
             for setting in page.malformed:
                 omissions.add("bucket setting", "its value is malformed: set it again", setting)

@@ -34,8 +34,9 @@ _SETTING_ACTIONS: Final = {
     "notifications": "set-notifications",
     "ownership": "publish",
     "public_access_block": "publish",
+    "expendable_history": "delete-versions",
 }
-_SETTINGS_AT_CREATION: Final = frozenset({"ownership", "public_access_block", "tags"})
+_SETTINGS_AT_CREATION: Final = frozenset({"ownership", "public_access_block", "tags", "expendable_history"})
 
 
 def to_write(lock: ObjectLock | None, *, is_public: bool = False) -> str:

@@ -296,6 +296,9 @@ def min_format_to_propose(command: c.Command) -> int:
     """Like ``min_format_for_command``, but also for values that an older format decodes and then rejects. The state
     machine must not use this: it has to reject those at the same point as an older release, after other checks."""
     needed = min_format_for_command(command)
+    operations = command.operations if isinstance(command, c.Transaction) else [command]
+    if any(isinstance(one, c.ConfigureBucket) and "expendable_history" in one.names for one in operations):
+        needed = max(needed, Since.EXPENDABLE_HISTORY)
     if isinstance(command, (c.TokenCreate, c.SetUser, c.CreateDependentKey, c.ImportToken)):
         name = command.token.name if isinstance(command, c.ImportToken) else command.name
         if _has_punctuation(name):

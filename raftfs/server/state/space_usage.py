@@ -14,18 +14,22 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
 from enum import IntFlag, auto
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.bucket_history import iter_old_versions, list_bucket_spans
 from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.history.expendable import is_expendable_bucket
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.packs import LENGTH_SQL
 from raftfs.server.state.storage.schema import INTEGER_MAX
+from raftfs.server.state.table_scan import scan_table
 from raftfs.server.state.version_tables.forgotten import has_forgotten_rows
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
 
@@ -42,14 +46,27 @@ class Holder(IntFlag):
     UPLOAD = auto()
 
 
+@dataclass
+class HistoryBytes:
+    """The data that only the ordinary history of one bucket holds."""
+
+    total: int = 0  # one replica of each chunk, wherever it is
+    stored: int = 0  # on this member
+    stored_deleted: int = 0  # the part of ``stored`` in deleted files, which no limit on versions bounds
+    first_deletion_ms: int = INTEGER_MAX
+    is_expendable: bool = True  # in all directories that had the bucket's name and have some of this data
+
+
 class HeldBytes(NamedTuple):
     """The bytes of chunks and of inline data, for each exact combination of holders. Every byte is counted once.
-    ``chunk_stride``, ``inline_stride``: one of this many pieces was followed; 1 means all."""
+    ``chunk_stride``, ``inline_stride``: one of this many pieces was followed; 1 means all. ``histories`` is keyed by
+    the name of a bucket."""
 
     chunks: Counter[Holder]
     inline: Counter[Holder]
     chunk_stride: int
     inline_stride: int
+    histories: dict[str, HistoryBytes]
 
 
 _HOLDER_OF_TABLE: Final = {
@@ -98,18 +115,53 @@ def measure_held_bytes(
     """Attribute the stored bytes to their holders. Count only the chunks for whose digest ``is_stored`` is true."""
     chunks = _sample_chunks(reader, pieces_max)
     inline = _sample_inline_bytes(reader, pieces_max)
-    holders = _find_holders(reader, {piece.content for piece in (*chunks.pieces, *inline.pieces)})
-    found = HeldBytes(Counter(), Counter(), chunks.stride, inline.stride)
+    holders, patched_with = _find_holders(reader, {piece.content for piece in (*chunks.pieces, *inline.pieces)})
+    found = HeldBytes(Counter(), Counter(), chunks.stride, inline.stride, {})
+    history = defaultdict[int, HistoryBytes](HistoryBytes)  # by the content of a version
+
+    def add_to_history(content: int, size: int, *, is_local: bool) -> None:
+        sizes = history[patched_with.get(content, content)]
+        sizes.total += size
+        sizes.stored += size * is_local
+
     for piece in inline.pieces:
         found.inline[holders[piece.content]] += piece.length * inline.stride
+        if holders[piece.content] == Holder.HISTORY:
+            add_to_history(piece.content, piece.length * inline.stride, is_local=True)
     chunk_holders = defaultdict[tuple[bytes, int], Holder](lambda: Holder(0))
     for piece in chunks.pieces:
         chunk_holders[piece.digest, piece.length] |= holders[piece.content]
+    content_of = {piece.digest: piece.content for piece in chunks.pieces if holders[piece.content]}
     for (digest, length), holder in chunk_holders.items():
         raise_if_read_cancelled()
-        if is_stored(digest):
+        is_local = is_stored(digest)
+        if is_local:
             found.chunks[holder] += length * chunks.stride
-    return found
+        if holder == Holder.HISTORY:
+            add_to_history(content_of[digest], length * chunks.stride, is_local=is_local)
+    return found._replace(histories=_sum_by_bucket(reader, history))
+
+
+def _sum_by_bucket(reader: Reader, by_content: dict[int, HistoryBytes]) -> dict[str, HistoryBytes]:
+    """Add each content to the first bucket in which one of its versions has ended."""
+    remaining = dict(by_content)
+    sums = defaultdict[str, HistoryBytes](HistoryBytes)
+    for bucket in list_bucket_spans(reader):
+        if not remaining:
+            break
+        is_expendable = reader.run_query(is_expendable_bucket, bucket.inode)
+        for version in iter_old_versions(reader, bucket):
+            if not version.has_ended or version.content not in remaining:
+                continue
+            sizes = remaining.pop(version.content)
+            history = sums[bucket.path[1:]]
+            history.total += sizes.total
+            history.stored += sizes.stored
+            history.is_expendable &= is_expendable
+            if version.is_deleted:
+                history.stored_deleted += sizes.stored
+                history.first_deletion_ms = min(history.first_deletion_ms, version.ended_ms)
+    return dict(sums)
 
 
 def count_dead_pack_bytes(db: sqlite3.Connection) -> int:
@@ -127,7 +179,7 @@ def _sample_chunks(reader: Reader, pieces_max: int) -> _Sample:
     def parameters() -> dict[str, Any]:
         return {"last_rank": max(0, sample.rank_limit - 1).to_bytes(4)}
 
-    for content, length, digest in _scan(reader, "content_chunk", "content, offset", query, parameters):
+    for content, length, digest in scan_table(reader, "content_chunk", "content, offset", query, parameters):
         sample.add(_Piece(int.from_bytes(digest[1:5]), content, length, digest))
     return sample
 
@@ -141,16 +193,16 @@ def _sample_inline_bytes(reader: Reader, pieces_max: int) -> _Sample:
     ):
         rank = _CONTENT_RANK_SQL.format(ranked)
         query = f"SELECT {rank}, {content}, {LENGTH_SQL} FROM {table} WHERE {{batch}} AND {rank} < :limit"
-        for row in _scan(reader, table, key, query, lambda: {"limit": sample.rank_limit}):
+        for row in scan_table(reader, table, key, query, lambda: {"limit": sample.rank_limit}):
             sample.add(_Piece(*row))
     return sample
 
 
-def _find_holders(reader: Reader, contents: set[int]) -> dict[int, Holder]:
+def _find_holders(reader: Reader, contents: set[int]) -> tuple[dict[int, Holder], dict[int, int]]:
     """Return the holders of each of these contents. A patch series holds its base and its patches, for as long as any
-    of its patched contents is held."""
+    of its patched contents is held. Also return one such content for each base and patch."""
     if reader.applied_position().format < Since.PATCHES:
-        return _find_direct_holders(reader, contents)
+        return _find_direct_holders(reader, contents), {}
     series_parts = [
         *_scan_for(reader, "series", "id", "id, base", "base", contents),
         *_scan_for(reader, "patch", "series, offset, length, content", "series, content", "content", contents),
@@ -163,7 +215,8 @@ def _find_holders(reader: Reader, contents: set[int]) -> dict[int, Holder]:
         series_holders[series] |= holders[content]
     for series, content in series_parts:
         holders[content] |= series_holders[series]
-    return holders
+    content_of = {series: content for content, series in patched}
+    return holders, {part: content_of[series] for series, part in series_parts if series in content_of}
 
 
 def _find_direct_holders(reader: Reader, contents: set[int]) -> dict[int, Holder]:
@@ -222,7 +275,7 @@ def _find_deleted_files(reader: Reader, contents: Collection[int]) -> dict[int, 
                 continue
             inode, content = entry
             if content is None:
-                pending.append(_scan(reader, "dirent", "name", query, scope=f"parent = {inode}"))
+                pending.append(scan_table(reader, "dirent", "name", query, scope=f"parent = {inode}"))
             elif content in contents:
                 deleted_at[inode] = revision
 
@@ -231,9 +284,11 @@ def _find_deleted_files(reader: Reader, contents: Collection[int]) -> dict[int, 
         f" WHERE {{batch}} AND gone AND (content IS NULL OR {_MAY_BE_SAMPLED_SQL.format('content')})"
     )
     content_filter = _build_filter(contents)
-    for row in _scan(reader, "dirent_past", "parent, name, rev_from", removed, lambda: content_filter):
+    for row in scan_table(reader, "dirent_past", "parent, name, rev_from", removed, lambda: content_filter):
         visit(*row)
-    for row in _scan(reader, "directory_gone", "inode", "SELECT inode, NULL, rev_to FROM directory_gone WHERE {batch}"):
+    for row in scan_table(
+        reader, "directory_gone", "inode", "SELECT inode, NULL, rev_to FROM directory_gone WHERE {batch}"
+    ):
         visit(*row)
     return deleted_at
 
@@ -252,40 +307,6 @@ def _scan_for(reader: Reader, table: str, key: str, columns: str, column: str, i
         return
     query = f"SELECT {columns} FROM {table} WHERE {{batch}} AND {_MAY_BE_SAMPLED_SQL.format(column)}"
     id_filter = _build_filter(ids)
-    for row in _scan(reader, table, key, query, lambda: id_filter):
+    for row in scan_table(reader, table, key, query, lambda: id_filter):
         if row[-1] in ids:
             yield row
-
-
-def _scan(
-    reader: Reader,
-    table: str,
-    key: str,
-    query: str,
-    parameters: Callable[[], Mapping[str, Any]] = dict,
-    scope: str = "TRUE",
-) -> Iterator[Any]:
-    """Run ``query`` for each batch of the table's rows, and yield its rows. The query has ``{batch}`` in its WHERE
-    clause. ``key``: the columns of the primary key, apart from those that the condition ``scope`` fixes."""
-    condition = scope
-    bounds: dict[str, Any] = {}
-    while True:
-        raise_if_read_cancelled()
-        following = f"SELECT {key} FROM {table} WHERE {condition} ORDER BY {key} LIMIT 1 OFFSET :rows"
-        next_keys = reader.run_query(_select, following, {**bounds, "rows": limits.USAGE_ROWS_PER_READ})
-        if not next_keys:
-            yield from reader.run_query(_select, query.format(batch=condition), {**bounds, **parameters()})
-            return
-        stop = {f"stop{number}": value for number, value in enumerate(next_keys[0])}
-        batch = f"{condition} AND ({key}) < ({_placeholders(stop)})"
-        yield from reader.run_query(_select, query.format(batch=batch), {**bounds, **stop, **parameters()})
-        bounds = {f"start{number}": value for number, value in enumerate(next_keys[0])}
-        condition = f"{scope} AND ({key}) >= ({_placeholders(bounds)})"
-
-
-def _placeholders(names: Collection[str]) -> str:
-    return ", ".join(f":{name}" for name in names)
-
-
-def _select(db: sqlite3.Connection, query: str, parameters: Mapping[str, Any]) -> list[Any]:
-    return db.execute(query, parameters).fetchall()

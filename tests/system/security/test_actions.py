@@ -123,6 +123,7 @@ CASES = [
     Case("set-versioning", "PATCH /v1/files/<n>", {"metadata": {"s3:versioning": "Suspended"}}, _BUCKET),
     Case("set-lifecycle", "PUT /v1/lifecycle/<n>", {"rules": [{"id": "a"}]}, _BUCKET),
     Case("set-notifications", "PATCH /v1/buckets/<n>", {"notifications": []}, _BUCKET),
+    Case("delete-versions", "PATCH /v1/buckets/<n>", {"expendable_history": True}, _BUCKET),
     Case("configure", "PATCH /v1/buckets/<n>", {"tags": {"a": "b"}}, _BUCKET),
     Case("configure", "PATCH /v1/files/<n>", {"metadata": {"s3:cors": "[]"}}, _BUCKET),
     Case(

@@ -45,6 +45,7 @@ def store_two_versions(cluster: LocalCluster) -> str:
     """Write as a user's service account, and return the ID of the noncurrent version."""
     with cluster.client() as fs:
         fs.buckets.create("photos", versioning="Enabled")
+        fs.buckets.create("cache", tags={"team": "web"})  # from format 8 on, its history is expendable
         fs.admin.policies.set("photos", POLICY)
         fs.admin.users.set("alice", secret="alice's secret", policies=["photos"])
         fs.admin.service_accounts.create("app", SECRET, parent="alice")
@@ -81,5 +82,7 @@ def test_application_reads_its_version_from_a_copy(releases: str, method: str, t
             recipient = run(command, "backup", "keygen", tmp_path / "key").strip()
             run(command, "backup", "create", backups, "--recipient", recipient, "--endpoint", source.url)
             run(command, "backup", "restore", backups, "--identity", tmp_path / "key", "--endpoint", target.url)
+        with target.client() as fs:
+            assert fs.buckets.show("cache").tags == {"team": "web"}
         with application(target) as s3:
             assert s3.get_object(Bucket="photos", Key="cat", VersionId=version_id)["Body"].read() == b"first"

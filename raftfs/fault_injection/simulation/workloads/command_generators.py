@@ -22,6 +22,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
+from raftfs.server.state.bucket_history import iter_old_versions, list_bucket_spans
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.files.snapshots import load_snapshots
@@ -282,6 +283,7 @@ def _configure_bucket(s: CommandSource) -> c.ConfigureBucket:
         cors=s.rarely([buckets.CorsRule(origins=["*"], methods=["GET"])]),
         tags=s.pick(None, {"team": s.name()}),
         public_access_block=s.rarely(buckets.PublicAccessBlock(ignore_public_acls=s.often())),
+        expendable_history=True,
     )
     names = s.pick(["versioning"], ["versioning"], ["tags"], [*buckets.SETTING_KEYS])
     directory = s.reader.stat(path)
@@ -512,6 +514,13 @@ def _expire(s: CommandSource) -> Script:
     yield c.Expire(path, s.reader.run_query(lifecycle_version, path), files, sorted({*_FILES}), s.rarely(PassTotals()))
 
 
+def _prune_expendable(s: CommandSource) -> Script:
+    """Nominate the old versions of all directories, most of which the state machine must spare."""
+    yield c.ConfigureBucket(s.directory(), ["expendable_history"], buckets.BucketConfiguration(expendable_history=True))
+    old = [one for bucket in list_bucket_spans(s.reader) for one in iter_old_versions(s.reader, bucket)]
+    yield c.PruneExpendable([c.NominatedVersion(one.inode, one.revision, one.until, [one.path]) for one in old[:20]])
+
+
 def _set_lifecycle(s: CommandSource, path: str) -> c.SetLifecycle:
     rule = LifecycleRule(
         "r", expire_s=s.pick(None, 1), noncurrent_s=s.pick(None, 1, 1), expire_delete_markers=s.often()
@@ -733,6 +742,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetLifecycle: lambda s: _set_lifecycle(s, s.pick("/", s.directory())),
     c.PauseLifecycle: lambda s: c.PauseLifecycle(s.pick("/", *_LOCKED), is_paused=not s.often()),
     c.Expire: _expire,
+    c.PruneExpendable: _prune_expendable,
     c.SkipCounters: lambda s: c.SkipCounters(s.pick(0, s.reader.revision())),
     c.ImportBinding: lambda s: c.ImportBinding(_set_binding(s), s.pick(None, 1), _lineage(s)),
     c.ImportHistoryPolicy: _import_history_policy,

@@ -133,6 +133,10 @@ async def create_bucket(call: S3Call) -> Response:
 
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
+    if not wants_lock and await call.store.supports_public_versions():
+        with suppress(*legacy.NO_EXPENDABLE_HISTORY):
+            await _commit_directory(call, {**settings, "expendable_history": True}, wants_lock=False, is_marked=True)
+            return
     try:
         await _commit_directory(call, settings, wants_lock=wants_lock, is_marked=True)
     except errors.Forbidden:  # up to release 0.4.0, a node requires the action "put" for the mark

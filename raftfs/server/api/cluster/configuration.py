@@ -185,7 +185,7 @@ def _add_records(
         for key, found in _EXPORTS[section](db, after, now_ms):
             scanned += 1
             if found is not None and not _is_backup_hold(found, now_ms):
-                records.append(_record_fields(found, page.malformed))
+                records.append(_record_fields(found, page))
                 count += 1
                 size += len(str(records[-1]))
             is_full = count >= limits.CONFIGURATION_PAGE_RECORDS_MAX or size >= limits.PAGE_BYTES_MAX
@@ -194,12 +194,14 @@ def _add_records(
                 return
 
 
-def _record_fields(found: object, malformed: list[str]) -> dict[str, Any]:
+def _record_fields(found: object, page: models.ConfigurationPage) -> dict[str, Any]:
     if not isinstance(found, Stat):
         return to_record(found).model_dump(exclude_defaults=True)
     record, names = bucket_record(found)
-    malformed += [f"{name} of {found.path}" for name in names]
-    return record.model_dump(exclude_defaults=True)
+    page.malformed += [f"{name} of {found.path}" for name in names]
+    if record.expendable_history is not None:
+        page.expendable_history[record.path] = record.expendable_history
+    return record.model_dump(exclude_defaults=True, exclude={"expendable_history"})
 
 
 def _is_backup_hold(found: object, now_ms: int) -> bool:

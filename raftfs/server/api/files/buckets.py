@@ -50,6 +50,9 @@ _LIMIT: Final = Parameter(
     "The maximum number of buckets per page.",
     int_schema(1, limits.PAGE_BUCKETS_MAX, limits.PAGE_BUCKETS_MAX),
 )
+_HISTORY_BYTES: Final = Parameter(
+    "history_bytes", "Measure the history of each bucket, which can take two seconds.", FLAG_SCHEMA
+)
 _FORCE: Final = Parameter("force", "Delete the bucket even if it has files or versions.", FLAG_SCHEMA)
 
 
@@ -58,13 +61,18 @@ class BucketRoutes(RouteGroup):
         "GET /v1/buckets",
         "List the buckets that you are permitted to read.",
         text="A page can be short, or even empty, and still be followed by another page; check `next`.",
-        query=(*FRESHNESS_QUERY, _LIMIT, CURSOR),
+        query=(*FRESHNESS_QUERY, _LIMIT, CURSOR, _HISTORY_BYTES),
         responses={200: ResponseSpec("One page of buckets, sorted by name.", models.BucketList)},
     )
     async def list(self, request: Request) -> Response:
         cursor = request.query.get("cursor")
         read = partial(read_bucket_page, cursor, request.query.get("limit"), self._now_ms())
         page, _ = await self.service.files.query(None, parse_read_options(request), read, cursor=cursor)
+        if request.query.get("history_bytes") and page.buckets:
+            wait_s = min(request.remaining_s() / 2, limits.USAGE_LISTING_WAIT_S_MAX)
+            if (sizes := await self.service.disk_usage.measure_histories(wait_s)) is not None:
+                for bucket in page.buckets:
+                    bucket.history_bytes = sizes[bucket.name]
         return json_response(page)
 
     @operation(
@@ -97,6 +105,8 @@ class BucketRoutes(RouteGroup):
             detail = f"{path[1:]!r} is not a valid name for a bucket: use {models.NEW_NAME_RULE}"
             raise errors.InvalidRequest(detail, outcome="not_applied")
         require_role("create-bucket", path)
+        await self.service.proposer.read_barrier_as_leader(write)
+        body = self._with_default_settings(body)
         steps: list[Operation] = [MakeDirectory(path)]
         if body.setting_names:
             steps.append(configure_command(path, body, None))
@@ -104,7 +114,6 @@ class BucketRoutes(RouteGroup):
         if body.object_lock is not None:
             steps.append(object_lock_configuration_command(path, body.object_lock))
 
-        await self.service.proposer.read_barrier_as_leader(write)
         await self._end_public_access_if_missing(path, write)
         try:
             await self.service.transactions.run(Transaction([], steps), {}, write)
@@ -168,6 +177,13 @@ class BucketRoutes(RouteGroup):
             detail = f"the bucket was deleted, but its name may still be public: {error.detail}"
             raise errors.Unavailable(detail, outcome="applied") from None
         return Response(status=204)
+
+    def _with_default_settings(self, body: models.BucketRequest) -> models.BucketRequest:
+        if body.versioning is not None or body.object_lock is not None or "expendable_history" in body.setting_names:
+            return body
+        if self.service.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
+            return body
+        return body.model_copy(update={"expendable_history": True})
 
     def _has_own_acl(self, path: str) -> bool:
         shares = self.service.reader.public_shares(path, self._now_ms())

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.wording import describe_duration, human_bytes
+from raftfs.models.monitoring import BucketHistory
 
 _ADVISED_PERCENTS_MIN: Final = 10  # of the used space; a smaller use gets no advice
 
@@ -38,7 +40,9 @@ _ADVICE: Final = {
 }
 
 
-def advise(sizes: Counter[str], shared: SharedFiles, collection_s: float) -> list[str]:
+def advise(
+    sizes: Counter[str], shared: SharedFiles, collection_s: float, histories: Sequence[BucketHistory] = ()
+) -> list[str]:
     """Return advice for the largest use, and then for each other one that is a substantial part of the disk. If the
     largest can be freed without losing stored files, no step is advised that loses any. ``collection_s``: how long
     garbage stays."""
@@ -54,6 +58,8 @@ def advise(sizes: Counter[str], shared: SharedFiles, collection_s: float) -> lis
             advice.append(_advise_on_files(size, shared))
         else:
             advice.append(_ADVICE[use].format(size=human_bytes(size), collection=collection))
+        if use == "history":
+            advice += [f"{one.describe()}: {one.advise()}" for one in histories if one.will_fill_disk]
     return advice
 
 

@@ -95,6 +95,7 @@ class FullDiskPolicy:
         self._accepted_bytes = 0
         self._poll_at_bytes = (self._space.total_bytes or math.inf) / limits.SPACE_POLL_DISK_PARTS
         self._pause_at_bytes = self._poll_at_bytes + max(self._poll_at_bytes, self._space.reserve_bytes / 4)
+        self.polled_statuses: dict[str, NodeStatus] = {}  # of the members that responded to this leader's last poll
         self._missed_polls = Counter[str]()  # peer → consecutive polls without a response
         self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
@@ -104,6 +105,11 @@ class FullDiskPolicy:
     @property
     def has_full_member(self) -> bool:
         return bool(self._full_peers) or self._space.full
+
+    @property
+    def accepted_inline_bytes(self) -> int:
+        """The data of small files that this node has accepted as the leader."""
+        return self._accepted_bytes
 
     def require_space_for(self, command: Command, is_restore: bool = False) -> None:
         """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
@@ -230,6 +236,7 @@ class FullDiskPolicy:
         await self._workers.run(self._space.measure)
         if not self._consensus.is_leader:
             self._is_witness_full = False  # it may have freed its space by the time this node leads again
+            self.polled_statuses = {}
             return
         statuses = await self._poll_peer_disks()
         self._missed_polls = Counter(
@@ -244,7 +251,8 @@ class FullDiskPolicy:
         accepted_bytes = self._accepted_bytes
         reported = await self._cluster.query_statuses()
         statuses = {name: status and self._project_after_backlog(status) for name, status in reported.items()}
-        self._schedule_next_poll(accepted_bytes, {name: one for name, one in statuses.items() if one is not None})
+        self.polled_statuses = {name: one for name, one in statuses.items() if one is not None}
+        self._schedule_next_poll(accepted_bytes, self.polled_statuses)
         name = witness.active_witness(self._reader.placement(), self._consensus.configuration)
         status = statuses.get(name or "")
         self._is_witness_full = status is not None and not witness.free_bytes_for_chunks(status)

@@ -19,7 +19,7 @@ from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
-from raftfs.models.monitoring import DiskUse, MemberUsage
+from raftfs.models.monitoring import BucketHistory, DiskUse, MemberUsage
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.reader import FOLDERS
 from raftfs.server.service.cluster import disk_advice
@@ -27,7 +27,7 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
-from raftfs.server.state.space_usage import Holder, count_dead_pack_bytes, measure_held_bytes
+from raftfs.server.state.space_usage import HistoryBytes, Holder, count_dead_pack_bytes, measure_held_bytes
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 
 _UNCACHED_CPU_S_MAX: Final = 0.25  # a cheaper measurement of the disk usage is repeated for every request
@@ -59,6 +59,7 @@ _LABELS: Final = {
 class _Measurement(NamedTuple):
     sizes: Counter[str]  # by the keys of _LABELS
     shared_files: disk_advice.SharedFiles
+    histories: dict[str, HistoryBytes]
     is_estimate: bool
     started_s: float
     cost_s: float  # its duration; 0 if it is cheap enough to repeat for every request
@@ -86,6 +87,13 @@ class DiskUsageMeter:
         reports = await asyncio.gather(self._report(wait_s), *requests)
         return sorted([*reports, *silent], key=lambda report: report.id)
 
+    async def measure_histories(self, wait_s: float) -> Counter[str] | None:
+        """Return the size of each bucket's ordinary history, as ``collect_member_reports`` would; None if unknown."""
+        report = await self._report(wait_s)
+        if report.unknown is not None or self._latest is None:
+            return None
+        return Counter({name: history.total for name, history in self._latest.histories.items()})
+
     async def _request_report(self, peer: str, wait_s: float) -> MemberUsage:
         try:
             timeout_s = wait_s + 2 * limits.STATUS_S_MAX
@@ -109,19 +117,41 @@ class DiskUsageMeter:
         latest = self._latest
         if latest is None:
             return MemberUsage(id=me, unknown="it is still measuring; ask again in a minute")
+        histories = self._report_histories(latest)
         advice = []
         if self._is_low_on_space:
             config = self._context.config
             collection_s = config.chunk_grace_s + config.collect_period_s
-            advice = disk_advice.advise(latest.sizes, latest.shared_files, collection_s)
+            advice = disk_advice.advise(latest.sizes, latest.shared_files, collection_s, histories)
         return MemberUsage(
             id=me,
             uses=[DiskUse(kind=kind, label=label, bytes=latest.sizes[kind]) for kind, label in _LABELS.items()],
+            histories=histories,
             free_bytes=self._context.space.free_bytes,
             is_estimate=latest.is_estimate,
             age_s=round(self._context.clock.monotonic() - latest.started_s),
             advice=advice,
         )
+
+    def _report_histories(self, latest: _Measurement) -> list[BucketHistory]:
+        largest = sorted(latest.histories.items(), key=lambda item: -item[1].stored)[: limits.USAGE_BUCKETS_MAX]
+        return [
+            BucketHistory(
+                bucket=name, bytes=one.stored, is_expendable=one.is_expendable, will_fill_disk=self._will_fill_disk(one)
+            )
+            for name, one in largest
+        ]
+
+    def _will_fill_disk(self, history: HistoryBytes) -> bool:
+        context = self._context
+        is_small = history.stored * 100 < context.space.total_bytes * limits.DOCTOR_HISTORY_DISK_PERCENTS_MIN
+        if history.is_expendable or is_small:
+            return False
+        # Deletions continue at their rate so far, and the history grows until the first of them expires.
+        age_ms = max(1, context.consensus.clocks.time_ms() - history.first_deletion_ms)
+        remaining_ms = context.reader.settings()["history_age_s"] * 1000 - age_ms
+        growth = history.stored_deleted * remaining_ms // age_ms
+        return max(growth, history.stored) > context.space.free_bytes - context.space.reserve_bytes
 
     @property
     def _is_low_on_space(self) -> bool:
@@ -164,6 +194,7 @@ class DiskUsageMeter:
         return _Measurement(
             sizes,
             _find_shared_files(by_holders),
+            held.histories,
             is_estimate=max(held.chunk_stride, held.inline_stride) > 1,
             started_s=started_s,
             cost_s=0.0 if is_cheap else context.clock.monotonic() - started_s,

@@ -61,6 +61,8 @@ def transaction_for_active_format(command: Transaction, reader: Reader) -> Trans
 def _needs_metadata_write(command: ConfigureBucket, reader: Reader) -> bool:
     if reader.applied_position().format >= Since.BUCKETS or not buckets.is_bucket_path(command.path):
         return False
+    if "expendable_history" in command.names:
+        return False
     return command.values.public_access_block in (None, PublicAccessBlock())  # older releases enforce no block
 
 
@@ -106,6 +108,8 @@ def _setting_changed_by_gateway(command: SetMetadata) -> str | None:
     if not buckets.is_bucket_path(command.path) or command.content_type is not None:
         return None
     keys = command.metadata.keys()
+    if buckets.EXPENDABLE_KEY in keys:
+        return None
     if command.if_match is not None:
         is_versioning = keys == {buckets.VERSIONING_KEY, buckets.TOGGLES_KEY} and all(command.metadata.values())
         return "versioning" if is_versioning else None

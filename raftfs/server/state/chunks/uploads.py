@@ -274,6 +274,7 @@ class Uploads:
         held = self._db.execute("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", (chunk.digest,))
         if held.rowcount == 0:
             self._meta.last_chunk += 1
+            self._db.added_chunk_bytes += chunk.length
             self._db.execute(
                 "INSERT INTO chunk VALUES (?, ?, 1, ?)", (chunk.digest, chunk.length, self._meta.last_chunk)
             )

@@ -6,26 +6,34 @@ import sqlite3
 
 import msgspec
 
-from raftfs.common.buckets import reserved_part, without_reserved_keys
+from raftfs.common.buckets import S3_KEYS, reserved_keys, reserved_part, without_reserved_keys
 from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 
 
-def moved_over_bucket(directory: VersionRow, replaced: VersionRow | None) -> VersionRow:
-    """Return a directory as it is after a move. It takes its configuration along, unless the target has one."""
-    if replaced is None or not reserved_part(namespace.decode_record(replaced.metadata).metadata):
+def moved_over_bucket(directory: VersionRow, replaced: VersionRow | None, format: int) -> VersionRow:
+    """Return a directory as it is after a move. It takes its S3 settings along, unless the target has some. Whether
+    the history is expendable is always the target's choice."""
+    if replaced is None:
         return directory
-    return with_configuration_of(replaced, directory)
+    keys = reserved_keys(format)
+    if S3_KEYS.isdisjoint(namespace.decode_record(replaced.metadata).metadata):
+        keys -= S3_KEYS
+    return _with_keys_of(replaced, directory, keys)
 
 
-def with_configuration_of(bucket: VersionRow, directory: VersionRow) -> VersionRow:
+def with_configuration_of(bucket: VersionRow, directory: VersionRow, format: int) -> VersionRow:
     """Return ``directory`` with the configuration of ``bucket`` in place of its own."""
+    return _with_keys_of(bucket, directory, reserved_keys(format))
+
+
+def _with_keys_of(bucket: VersionRow, directory: VersionRow, keys: frozenset[str]) -> VersionRow:
     record = namespace.decode_record(directory.metadata)
-    configuration = reserved_part(namespace.decode_record(bucket.metadata).metadata)
-    if configuration == reserved_part(record.metadata):
+    configuration = reserved_part(namespace.decode_record(bucket.metadata).metadata, keys)
+    if configuration == reserved_part(record.metadata, keys):
         return directory
-    metadata = without_reserved_keys(record.metadata) | configuration
+    metadata = without_reserved_keys(record.metadata, keys) | configuration
     return directory._replace(metadata=namespace.encode_record(msgspec.structs.replace(record, metadata=metadata)))
 
 

@@ -39,7 +39,7 @@ class RenameAndCopyHandler:
         self._tree.unlink_entry(source, revision, moved=True)
         wanted = moved
         if self._tree.keeps_bucket_configuration(command.target, moved):
-            wanted = moved_over_bucket(moved, target.present)
+            wanted = moved_over_bucket(moved, target.present, self._meta.format)
         moved = self._tree.relink_entry(target, moved, wanted, revision)
         return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
@@ -67,7 +67,7 @@ class RenameAndCopyHandler:
         amount = self._measure_subtree_or_reject(original.inode, at)
         self._tree.check_quota(path, target, amount)
         if self._tree.keeps_bucket_configuration(path, original) and target.present is not None:
-            original = with_configuration_of(target.present, original)
+            original = with_configuration_of(target.present, original, self._meta.format)
         return self._copy_directory(path, original, target, at, amount)
 
     def _resolve_source_and_target(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:

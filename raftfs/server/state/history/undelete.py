@@ -24,7 +24,7 @@ from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
-from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.tables.namespace import GONE_INCOMPLETE, PRUNED_INODE, VersionRow
 from raftfs.server.state.tables.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
 from raftfs.server.state.version_tables.kept_versions import find_imported_version_at
@@ -76,7 +76,7 @@ class Undeleter:
         if not self._tree.keeps_bucket_configuration(target, found):
             return found
         bucket = resolved.present or find_deleted_bucket(self._db, resolved.name)
-        return found if bucket is None else with_configuration_of(bucket, found)
+        return found if bucket is None else with_configuration_of(bucket, found, self._meta.format)
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
@@ -140,15 +140,24 @@ class Undeleter:
         raise Rejected(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
     def _find_removed_name(self, path: str, revision: int) -> tuple[int, str, int] | None:
-        """Return (parent, name, rev_from) of an entry removed right after ``revision``, if its rows are still live."""
+        """Return (parent, name, rev_from) of an entry removed right after ``revision``, if its rows are still live.
+        Raises Pruned if only some of them are."""
         parent, name = paths.split(path)
         directory = namespace.find(self._db, parent, revision)
         assert directory is not None, "something was found in it"
-        row: tuple[int, str, int] | None = self._db.execute(
-            "SELECT parent, name, rev_from FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ? AND gone",
+        row = self._db.execute(
+            "SELECT rev_from, gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ? AND gone",
             (directory.inode, name, revision + 1),
         ).fetchone()
-        return row
+        if row is None:
+            return None
+        rev_from, gone = row
+        if gone == GONE_INCOMPLETE:
+            raise Pruned(
+                f"some of its files were pruned to free disk space; restore the others with `raftfs trash restore "
+                f"--revision {revision}`"
+            )
+        return directory.inode, name, rev_from
 
     def _relink_removed_entry(
         self, found: VersionRow, wanted: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath

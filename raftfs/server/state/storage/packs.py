@@ -233,6 +233,8 @@ class StateConnection(sqlite3.Connection):
 
     packs: PackReader
     released_chunks: ReleasedChunks
+    added_chunk_bytes = 0  # see ``ChunkTurnover``
+    released_chunk_bytes = 0
     chunk_cuts = 0
     """Invariant: grows whenever this connection may have made a content use only the start of a chunk."""
     verifier: PageVerifier

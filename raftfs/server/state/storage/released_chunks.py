@@ -7,8 +7,23 @@ space. It may name chunks that are still referenced, by another content or becau
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from raftfs import limits
+
+
+class ChunkTurnover(NamedTuple):
+    """The size of the chunks that have entered and left the ``chunk`` table since the database was opened. A rollback
+    does not lower them."""
+
+    added_bytes: int
+    released_bytes: int
+
+    def since(self, earlier: ChunkTurnover) -> ChunkTurnover:
+        """The counters restart when a state snapshot is installed."""
+        added_bytes = max(0, self.added_bytes - earlier.added_bytes)
+        released_bytes = max(0, self.released_bytes - earlier.released_bytes)
+        return ChunkTurnover(added_bytes, released_bytes)
 
 
 class ReleasedChunks:

@@ -50,6 +50,11 @@ class ReclaimStepBudget(NamedTuple):
     rows: int
 
 
+def count_reclaimable_bytes(db: sqlite3.Connection) -> int:
+    """Return the dead bytes of the packs that are worth repacking even without pressure."""
+    return int(db.execute("SELECT total(size - live) FROM pack WHERE (size - live) * 2 > size").fetchone()[0])
+
+
 class _PackRecords:
     """The locations and ids of the contents that the scan found in one pack."""
 

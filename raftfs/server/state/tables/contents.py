@@ -137,6 +137,11 @@ class ContentRefCounts:
         return len(rows)
 
 
+def has_unreferenced_contents(db: StateConnection) -> bool:
+    """Return True if ``ContentRefCounts.delete_unreferenced`` has work to do."""
+    return db.execute("SELECT 1 FROM content_freed LIMIT 1").fetchone() is not None
+
+
 def drop_content_chunk_refs(db: StateConnection, content: int, *, start: int = 0, limit: int = -1) -> int:
     """Remove up to ``limit`` chunks (-1: all) of a content from byte ``start`` on, and return the number removed."""
     rows = db.execute(
@@ -145,6 +150,10 @@ def drop_content_chunk_refs(db: StateConnection, content: int, *, start: int = 0
     ).fetchall()
     digests = [(row[2],) for row in rows]
     db.executemany("UPDATE chunk SET holds = holds - 1 WHERE digest = ?", digests)
+    for key in set(digests):
+        unreferenced = db.execute("SELECT length FROM chunk WHERE digest = ? AND holds = 0", key).fetchone()
+        if unreferenced is not None:
+            db.released_chunk_bytes += unreferenced[0]
     db.executemany("DELETE FROM chunk WHERE digest = ? AND holds = 0", digests)
     # Only a hint: a digest may be referenced elsewhere or again, so the collector checks the state before it deletes.
     db.released_chunks.add(digest for (digest,) in digests)

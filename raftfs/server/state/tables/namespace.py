@@ -45,6 +45,8 @@ _JOINED_NAMES_MAX = 12  # each path length has its own prepared statement
 PRUNED_INODE = 0
 """The inode of a past name that was pruned while its revisions are still readable: the name existed or may have existed
 then, but its inode is no longer known."""
+GONE_INCOMPLETE = 2
+"""The mark ``gone`` of a deleted directory that has lost expendable files, and so cannot be restored as a whole."""
 PRUNED_REVISION = -1
 """The revision of a placeholder, which stands for a pruned version in a listing. It is never stored."""
 

@@ -34,7 +34,7 @@ class BucketGuard:
         if not buckets.is_bucket_path(command.path):
             raise Rejected(Code.INVALID, f"{command.path} is not a bucket: buckets are the top-level directories")
         for name in command.names:
-            if name not in buckets.SETTING_KEYS:
+            if buckets.SETTING_KEYS.get(name) not in buckets.reserved_keys(self._meta.format):
                 raise Rejected(Code.INVALID, f"a bucket has no setting {name!r}")
         found = require_existing(command.path, namespace.find(self._db, command.path))
         if not found.is_directory:
@@ -65,7 +65,8 @@ class BucketGuard:
         restore buckets, but it never changes or removes one. A replicator copies all keys as they are."""
         if self._meta.format < Since.BUCKETS or self._tree.is_replicating:
             return set_metadata(command)
-        if not buckets.is_bucket_path(command.path) or buckets.RESERVED_KEYS.isdisjoint(command.metadata):
+        reserved = buckets.reserved_keys(self._meta.format)
+        if not buckets.is_bucket_path(command.path) or reserved.isdisjoint(command.metadata):
             return set_metadata(command)
         check_path(command.path, self._meta.rules)
         found = namespace.find(self._db, command.path)
@@ -76,12 +77,14 @@ class BucketGuard:
         changed = [
             name
             for name, key in buckets.SETTING_KEYS.items()
-            if key in command.metadata and command.metadata[key] != present.get(key)
+            if key in reserved and key in command.metadata and command.metadata[key] != present.get(key)
         ]
+        if "expendable_history" in changed and not self._is_new(command.path):
+            changed.remove("expendable_history")  # even its absence is a choice, which copied metadata must not undo
         added = [name for name in changed if buckets.SETTING_KEYS[name] not in present]
         if not self._may_add_settings(command.path):
             added = []
-        others = {key: value for key, value in command.metadata.items() if key not in buckets.RESERVED_KEYS}
+        others = {key: value for key, value in command.metadata.items() if key not in reserved}
         if changed != added and not others and self._tree.transaction is None:
             raise Rejected(Code.INVALID, f"a metadata change cannot reconfigure the bucket {command.path}: {_ADVICE}")
         changes = others | self._encode(self._decode(command, added), added, present)
@@ -89,8 +92,12 @@ class BucketGuard:
 
     def _may_add_settings(self, path: str) -> bool:
         """Return False in a transaction that may be returning an existing bucket to an earlier state."""
-        if self._tree.transaction is None or self._tree.is_restoring_backup:
-            return True
+        return self._tree.transaction is None or self._tree.is_restoring_backup or self._is_new(path)
+
+    def _is_new(self, path: str) -> bool:
+        """Return True if the bucket got its name in the running transaction."""
+        if self._tree.transaction is None:
+            return False
         query = "SELECT rev_from FROM dirent WHERE parent = ? AND name = ?"
         (created,) = self._db.execute(query, (ROOT_INODE, paths.split(path)[1])).fetchone()
         return bool(created > self._tree.revision_before_command)

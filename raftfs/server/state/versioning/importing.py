@@ -12,7 +12,14 @@ from itertools import islice
 from msgspec.structs import replace
 
 from raftfs.common import paths
-from raftfs.common.buckets import MalformedSetting, is_bucket_path, names_version, reserved_part, without_reserved_keys
+from raftfs.common.buckets import (
+    MalformedSetting,
+    is_bucket_path,
+    names_version,
+    reserved_keys,
+    reserved_part,
+    without_reserved_keys,
+)
 from raftfs.common.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
 from raftfs.common.revisions import FileRevision
 from raftfs.server.state import commands
@@ -192,7 +199,8 @@ class VersionImporter:
         metadata = command.metadata
         if is_bucket_path(path):
             own = {} if present is None else namespace.decode_record(present.metadata).metadata
-            metadata = without_reserved_keys(metadata) | reserved_part(own)
+            keys = reserved_keys(self._meta.format)
+            metadata = without_reserved_keys(metadata, keys) | reserved_part(own, keys)
         check_metadata(metadata, self._meta.rules)
         public_at = namespace.path_digest(path) if command.public else b""
         record = namespace.encode_record(VersionRecord(0, metadata, public_at=public_at))

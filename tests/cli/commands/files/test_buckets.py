@@ -58,6 +58,7 @@ def test_set_changes_only_what_it_names(raftfs: Raftfs, home: Path) -> None:
         "quota 9 files and 1.0 KiB, including kept versions",
         "versioning enabled",
         "history policy 50 versions for 180d",
+        "expendable history no",
         "object lock off",
         "public no, despite the ACL public-read",
         "public access block ignore_public_acls",

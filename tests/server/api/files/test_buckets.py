@@ -148,3 +148,12 @@ async def test_history_policies_are_inherited_listed_and_counted(api: ApiDriver,
         await fs.history_policy("/typo")
     with pytest.raises(errors.NotADirectory):
         await fs.set_history_policy("/team/a", HistoryPolicy())
+
+
+async def test_only_new_unversioned_buckets_have_expendable_history_by_default(fs: AsyncClient) -> None:
+    await fs.buckets.create("default")
+    await fs.buckets.create("declined", expendable_history=False)
+    await fs.buckets.create("versioned", versioning="Enabled")
+    await fs.buckets.create("locked", object_lock=True)
+    await fs.mkdir("/directory")
+    assert [one.name for one in await fs.buckets.list() if one.expendable_history] == ["default"]

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from raftfs.common.buckets import BucketConfiguration
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.anonymous_writers import are_writes_allowed, load_anonymous_token, token_of
 from raftfs.server.state.access.tokens import find_token
+from raftfs.server.state.bucket_history import find_oldest_candidates
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import PassTotals
@@ -44,6 +46,7 @@ def probe_commands(store: MeteredStore) -> None:
     _probe_shared_budgets(store)
     _probe_standby(store)
     _probe_lifecycle(store)
+    _probe_expendable_history(store)
     _probe_forgotten_files(store)
     _probe_skipped_rows(store)
     _probe_reused_names(store)
@@ -257,6 +260,18 @@ def _probe_lifecycle(store: MeteredStore) -> None:
         version = store.reader.run_query(lifecycle_version, directory)
         files = [c.SourceFile(path, store.stat(path).revision)]
         store.probe(c.Expire(directory, version, files, [path], PassTotals()), directory)
+
+
+def _probe_expendable_history(store: MeteredStore) -> None:
+    setting = c.ConfigureBucket("/expendable", ["expendable_history"], BucketConfiguration(expendable_history=True))
+    store.add([c.MakeDirectory("/expendable"), setting])
+    for number in range(store.size):
+        store.add([put(f"/expendable/d/{number}"), put("/expendable/reused"), c.Remove("/expendable/reused")])
+    store.add([c.Remove("/expendable/d", recursive=True)])
+    while store.rows("SELECT 1 FROM keeping_job"):
+        store.add([c.Prune()])
+    found = find_oldest_candidates(store.reader, None, 2 * store.size)
+    assert store.probe(c.PruneExpendable([found[0].version, found[-1].version])).pruned == 2
 
 
 def _probe_forgotten_files(store: MeteredStore) -> None:

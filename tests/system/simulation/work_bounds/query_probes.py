@@ -22,6 +22,7 @@ from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
 from raftfs.server.state.tables.authorship import load_authors
+from raftfs.server.state.tables.contents import has_unreferenced_contents
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.tables.patches import find_patched, find_unpatched_chunks, read_content
 from raftfs.server.state.tables.steady_time import is_anything_locked
@@ -101,7 +102,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         Reader.has_quotas, is_anything_locked, Reader.is_visible_revision_pinned, Reader.lag_reports,
         Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, load_read_hold_snapshot_names,
         Reader.replicated_objects, Reader.revision, Reader.settings, load_snapshots, Reader.standby_marker,
-        load_backup_reports,
+        load_backup_reports, has_unreferenced_contents,
     )  # fmt: skip
     return [
         *((query,) for query in without_arguments),

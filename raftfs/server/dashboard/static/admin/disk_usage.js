@@ -10,11 +10,21 @@ const OLD_S = 10; // the age from which a measurement is pointed out as an earli
 
 const capitalize = text => text[0].toUpperCase() + text.slice(1);
 
+/** A member reports only its largest histories, and an older release none. */
+function historyRows(members) {
+  const sizes = members.map(member => new Map((member.histories ?? []).map(one => [one.bucket, formatBytes(one.bytes)])));
+  const buckets = new Set(sizes.flatMap(ofMember => [...ofMember.keys()]));
+  return [...buckets].map(bucket => [`… of which in ${bucket}`, ...sizes.map(ofMember => ofMember.get(bucket) ?? "Unknown")]);
+}
+
 function usageTable(members) {
   const bytesOf = (member, kind) => member.uses.find(use => use.kind === kind)?.bytes ?? 0;
   const shown = members[0].uses.filter(({kind}) => SHOWN_IF_EMPTY.includes(kind) || members.some(member => bytesOf(member, kind)));
   return table(["Use", ...members.map(member => member.id)], [
-    ...shown.map(({kind, label}) => [capitalize(label), ...members.map(member => formatBytes(bytesOf(member, kind)))]),
+    ...shown.flatMap(({kind, label}) => [
+      [capitalize(label), ...members.map(member => formatBytes(bytesOf(member, kind)))],
+      ...kind === "history" ? historyRows(members) : [],
+    ]),
     ["Free, including the reserve", ...members.map(member => formatBytes(member.free_bytes))],
   ]);
 }

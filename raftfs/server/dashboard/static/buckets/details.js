@@ -12,6 +12,7 @@ import {notify, tryOrNotify} from "../common/notifications.js";
 import {pathUrl} from "../common/views.js";
 import {corsSetting} from "./cors.js";
 import {askToDelete} from "./creation_and_deletion.js";
+import {expendableHistorySetting} from "./expendable_history.js";
 import {historyPolicySetting} from "./history_policy.js";
 import {accessBlockSetting, fetchOwnAcl, publicAccessSetting} from "./public_access.js";
 import {bucketUrl, fetchBucket} from "./requests.js";
@@ -43,7 +44,8 @@ function tagsSetting({bucket}) {
   return {title: "Tags", field: "tags", lines: lines.length ? lines : ["None"], actions: []};
 }
 
-const SETTINGS = [versioningSetting, historyPolicySetting, objectLockSetting, quotaSetting, publicAccessSetting, accessBlockSetting, corsSetting, tagsSetting];
+const SETTINGS = [versioningSetting, historyPolicySetting, expendableHistorySetting, objectLockSetting, quotaSetting,
+  publicAccessSetting, accessBlockSetting, corsSetting, tagsSetting];
 
 /** Create the listener of a button. It loads the bucket again, because a button outlives the reloads of the page. */
 const withCurrentBucket = (name, ask, done) => () => tryOrNotify(`Could not load ${name}`, async () => ask(await fetchBucket(name), done));

@@ -9,12 +9,13 @@ import {formatBytes, formatCount} from "../common/format.js";
 import {addView} from "../common/views.js";
 import {askNewBucket} from "./creation_and_deletion.js";
 import {bucketPanels} from "./details.js";
+import {isHistoryExpendable} from "./expendable_history.js";
 import {describePolicy} from "./history_policy.js";
 import {describeVersioning} from "./versioning.js";
 
 const POLL_INTERVAL_MS = 10000;
 const ROWS_STEP = 200;
-const HEADINGS = ["Name", "Files", "Size", "Kept size", "Versioning", "History", "Public"];
+const HEADINGS = ["Name", "Files", "Size", "Kept size", "History size", "Versioning", "History", "Public"];
 
 let shownName = ""; // empty for the list
 let rowsWanted = ROWS_STEP;
@@ -38,12 +39,20 @@ function showMore() {
   page.reload();
 }
 
+async function fetchPage(query) {
+  try {
+    return await fetchNow(`v1/buckets?${new URLSearchParams({...query, history_bytes: true})}`);
+  } catch (error) {
+    if (error.code !== "invalid_request") throw error;
+    return fetchNow(`v1/buckets?${new URLSearchParams(query)}`); // releases up to 0.4.1 reject the parameter
+  }
+}
+
 async function fetchBuckets() {
   const buckets = [];
   let next = null;
   do {
-    const cursor = next ? `?cursor=${encodeURIComponent(next)}` : "";
-    const found = await fetchNow(`v1/buckets${cursor}`);
+    const found = await fetchPage(next ? {cursor: next} : {});
     buckets.push(...found.buckets);
     next = found.next;
   } while (next && buckets.length < rowsWanted);
@@ -55,8 +64,9 @@ const bucketRow = bucket => [
   formatCount(bucket.quota.files),
   formatBytes(bucket.quota.bytes),
   formatBytes(bucket.quota.kept_bytes),
+  Number.isInteger(bucket.history_bytes) ? formatBytes(bucket.history_bytes) : "Unknown",
   describeVersioning(bucket),
-  describePolicy(bucket.history_policy),
+  !bucket.history_policy && isHistoryExpendable(bucket) ? "Expendable" : describePolicy(bucket.history_policy),
   bucket.is_public ? make("b", {class: "warn"}, "Yes") : "No",
 ];
 

@@ -1,0 +1,209 @@
+"""``PruneExpendable``: deletes old versions before their time, in unversioned buckets whose history is expendable.
+
+The leader only nominates versions. A row does not know its path, so a nomination names the paths that the version had,
+and this module verifies them: **a version is deleted only if it was in such a bucket at every readable revision**.
+Moving a file into one thus cannot shorten the history of the directory that it came from.
+
+The names stay until they expire, so a read of a deleted version raises Pruned instead of finding nothing.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final, NamedTuple
+
+from raftfs.common import buckets, paths
+from raftfs.errors import Pruned
+from raftfs.server.state.commands import Code, NominatedVersion, PruneExpendable, Result
+from raftfs.server.state.files.quotas import Usage
+from raftfs.server.state.files.standby import load_standby_marker_for_path
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.rejections import check_path, check_range
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.namespace import GONE_INCOMPLETE
+from raftfs.server.state.tables.revision_spans import last_revision_of_command
+from raftfs.server.state.version_tables.history_policies import select_history_policies
+from raftfs.server.state.version_tables.pruning_cursors import restart_revision
+from raftfs.server.state.version_tables.retained_versions import retaining_tables
+
+_NAME_AT_SQL: Final = f"""
+    SELECT parent, name, inode, rev_from, {INTEGER_MAX}, 0, 0 FROM dirent
+    WHERE parent = :parent AND name = :name AND rev_from <= :at UNION ALL
+    SELECT * FROM (SELECT * FROM dirent_past WHERE parent = :parent AND name = :name AND rev_from <= :at
+        ORDER BY rev_from DESC LIMIT 1) WHERE rev_to > :at"""
+_VERSION_SQL: Final = f"""
+    SELECT content, size, rev_to FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL
+    SELECT content, size, {INTEGER_MAX} FROM version WHERE inode = :inode AND rev_from = :revision"""
+
+
+class _Name(NamedTuple):
+    """A row of ``dirent_past``, or of ``dirent`` if ``rev_to`` is INTEGER_MAX."""
+
+    parent: int
+    name: str
+    inode: int
+    rev_from: int
+    rev_to: int
+    ended_ms: int
+    gone: int
+
+
+class ExpendableVersion(NamedTuple):
+    """``deleted_names``: the names from the deleted file or directory down to the file; empty if the version is in
+    ``version_past``."""
+
+    content: int
+    size: int
+    deleted_names: list[_Name]
+
+
+def is_expendable_bucket(db: sqlite3.Connection, inode: int, revision: int = INTEGER_MAX) -> bool:
+    """Return True if the history of this top-level directory was expendable at ``revision``; by default, last."""
+    try:
+        directory = namespace.version_at(db, inode, revision)
+    except Pruned:
+        return False
+    metadata = namespace.decode_record(directory.metadata).metadata
+    return directory.is_directory and buckets.is_history_expendable(metadata)
+
+
+def find_expendable_version(db: sqlite3.Connection, nominated: NominatedVersion) -> ExpendableVersion | None:
+    """Return the version if the nomination is right and nothing keeps it."""
+    row = db.execute(_VERSION_SQL, {"inode": nominated.inode, "revision": nominated.revision}).fetchone()
+    if row is None:
+        return None
+    content, size, rev_to = row
+    if content is None or _is_kept(db, nominated, content):
+        return None
+    names = _trace_paths(db, nominated)
+    if names is None:
+        return None
+    if rev_to == nominated.until:
+        return ExpendableVersion(content, size, [])
+    if rev_to != INTEGER_MAX:
+        return None
+    # The row is live. Unless the name that ended is still marked ``gone``, the file was moved or restored.
+    ended = [depth for depth, name in enumerate(names) if name.rev_to == nominated.until]
+    if len(ended) != 1 or not names[ended[0]].gone:
+        return None
+    return ExpendableVersion(content, size, names[ended[0] :])
+
+
+def _is_kept(db: sqlite3.Connection, nominated: NominatedVersion, content: int) -> bool:
+    """Return True if a snapshot, a history policy or a lock has the version, or a keeping job may still copy it."""
+    queries = [
+        "SELECT 1 FROM snapshot WHERE revision >= :revision AND revision < :until",
+        "SELECT 1 FROM keeping_job WHERE first <= :until",
+        *(f"SELECT 1 FROM {table} WHERE content = :content" for table in retaining_tables(db)),
+    ]
+    values = {"revision": nominated.revision, "until": nominated.until, "content": content}
+    return db.execute(f"{' UNION ALL '.join(queries)} LIMIT 1", values).fetchone() is not None
+
+
+def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[_Name] | None:
+    """Return the names on the version's last path, if its paths have no gap and all are in expendable buckets."""
+    (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
+    if nominated.until <= max(oldest, nominated.revision):
+        return None
+    first_visible = max(oldest, last_revision_of_command(db, nominated.revision))
+    revision = min(first_visible, nominated.until - 1)
+    for path in nominated.paths:
+        names = _names_at(db, path, revision)
+        if len(names) < 2 or names[-1].inode != nominated.inode:
+            continue  # a path that it had only before its first readable revision
+        if not _is_in_expendable_bucket(db, path, names[0], revision):
+            return None
+        revision = min(name.rev_to for name in names)
+        if revision >= nominated.until:
+            return names
+    return None
+
+
+def _names_at(db: sqlite3.Connection, path: str, revision: int) -> list[_Name]:
+    """Return the row of each name on a path, or none if the path did not exist at ``revision``."""
+    names = []
+    parent = ROOT_INODE
+    for name in paths.components(path):
+        row = db.execute(_NAME_AT_SQL, {"parent": parent, "name": name, "at": revision}).fetchone()
+        if row is None:
+            return []
+        names.append(_Name(*row))
+        parent = names[-1].inode
+    return names
+
+
+def _is_in_expendable_bucket(db: sqlite3.Connection, path: str, bucket: _Name, arrived: int) -> bool:
+    if not is_expendable_bucket(db, bucket.inode):
+        return False
+    # Whoever controls the source can replicate the setting, which must not expose what the standby had before.
+    is_replicated = load_standby_marker_for_path(db, path) is not None
+    if is_replicated and not is_expendable_bucket(db, bucket.inode, arrived):
+        return False
+    if bucket.rev_to == INTEGER_MAX:
+        return True
+    # A policy does not copy the last files of a deleted bucket, but relies on the ordinary history.
+    if bucket.gone and any(select_history_policies(db, "path = :path", path=one) for one in paths.ancestors(path)):
+        return False
+    # The directory can have gained the setting later, under another name.
+    return is_expendable_bucket(db, bucket.inode, bucket.rev_to - 1)
+
+
+def count_names(nominated: NominatedVersion) -> int:
+    """Return the number of names that are looked up to verify a nomination."""
+    return sum(path.count("/") for path in nominated.paths)
+
+
+class ExpendablePruner:
+    def __init__(self, tree: FileTree) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+
+    def prune(self, command: PruneExpendable) -> Result:
+        self._validate(command)
+        pruned = 0
+        for nominated in command.versions:
+            if (found := find_expendable_version(self._db, nominated)) is not None:
+                self._delete(nominated, found)
+                pruned += 1
+        self._tree.contents.delete_unreferenced(self._meta.rules.prune_rows_max)
+        return Result(Code.OK, self._meta.revision, pruned=pruned)
+
+    def _validate(self, command: PruneExpendable) -> None:
+        rules = self._meta.rules
+        check_range("number of versions", len(command.versions), 0, rules.prune_rows_max)
+        check_range("number of names", sum(map(count_names, command.versions)), 0, rules.undelete_rows_max)
+        for nominated in command.versions:
+            check_range("inode", nominated.inode, 0, INTEGER_MAX)
+            check_range("revision", nominated.revision, 0, self._meta.revision)
+            check_range("end of a version", nominated.until, 0, self._meta.revision)
+            for path in nominated.paths:
+                check_path(path, rules)
+
+    def _delete(self, nominated: NominatedVersion, found: ExpendableVersion) -> None:
+        if found.deleted_names:
+            self._detach_deleted_file(found)
+            self._db.execute("DELETE FROM version WHERE inode = ?", (nominated.inode,))
+        else:
+            key = (nominated.inode, nominated.revision)
+            self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", key)
+        self._tree.contents.release(found.content)
+        self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (nominated.until,))
+
+    def _detach_deleted_file(self, found: ExpendableVersion) -> None:
+        """Take the file's inode from the name that owns it, so that neither pruning nor an undelete looks for it."""
+        *directories, file = found.deleted_names
+        if not directories:
+            self._set_gone(file, 0)
+            return
+        top = directories[0]
+        self._set_gone(top, GONE_INCOMPLETE)
+        ended_ms = min(top.ended_ms, self._meta.clock_ms)  # a clock rewind may not have reached the directory's row
+        namespace.retire_name(self._db, file.parent, file.name, top.rev_to, ended_ms, moved=True)
+        restart_revision(self._db, top.rev_to)
+        self._tree.quotas.add_usage_to_directories([one.inode for one in directories], Usage(-1, -found.size))
+
+    def _set_gone(self, name: _Name, gone: int) -> None:
+        query = "UPDATE dirent_past SET gone = ? WHERE parent = ? AND name = ? AND rev_from = ?"
+        self._db.execute(query, (gone, name.parent, name.name, name.rev_from))
