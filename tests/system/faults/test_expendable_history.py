@@ -108,13 +108,32 @@ def test_doctor_names_a_bucket_with_retained_history_and_its_advice_frees_the_ol
         cluster.start("n1")
         advised = run_raftfs(cluster, *finding["do"].split("`")[1].split()[1:])
         assert advised.returncode == 0, advised.stderr
-        wait_until("free space", lambda: not fs.admin.cluster.status().members[0].full)
+        wait_for_space(fs)  # the restart alone can free enough to end the state "full"
+        wait_until("accepted writes", lambda: not fs.admin.cluster.status().members[0].full)
 
-        readable = [is_readable(fs, path, revision) for path, revision in revisions.items()]
-        assert readable == sorted(readable)
-        assert not readable[0]
-        assert readable[-2]
+        # Newest first, so that a further step of pruning cannot overtake these reads.
+        readable = [is_readable(fs, path, revision) for path, revision in reversed(revisions.items())]
+        assert readable == sorted(readable, reverse=True)
+        assert readable[1]
+        assert not readable[-1]
         s3.put_object(Bucket="metrics", Key="new", Body=b"accepted")
+
+
+@pytest.mark.deep
+def test_standby_with_a_small_disk_keeps_up_with_a_compactor(tmp_path):
+    with (
+        cluster_on_small_disks(tmp_path, nodes=1) as (standby, copy, _),
+        run_cluster(nodes=1) as source,
+        source.client() as fs,
+    ):
+        fs.buckets.create("metrics")
+        for number in range(16):
+            data = os.urandom(4 * BLOCK_BYTES)
+            fs.write("/metrics/block", data)
+            wait_for_space(copy)
+            done = run_raftfs(source, "replicate", "run", "--from", source.url, "--to", standby.url, "--once")
+            assert done.returncode == 0, (number, done.stderr)
+        assert copy.read("/metrics/block") == data
 
 
 @pytest.mark.deep

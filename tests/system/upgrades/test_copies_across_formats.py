@@ -86,3 +86,15 @@ def test_application_reads_its_version_from_a_copy(releases: str, method: str, t
             assert fs.buckets.show("cache").tags == {"team": "web"}
         with application(target) as s3:
             assert s3.get_object(Bucket="photos", Key="cat", VersionId=version_id)["Body"].read() == b"first"
+
+
+def test_new_gateway_and_command_manage_the_buckets_of_an_old_cluster(tmp_path: Path) -> None:
+    with site(tmp_path / "site", extract_release(PREVIOUS, tmp_path / "old").program, PREVIOUS) as cluster:
+        cluster.stop("s3")
+        cluster.start("s3", program=raftfs_command())
+        with cluster.client() as fs:
+            fs.admin.users.set("app", secret=SECRET, policies=["readwrite"])
+            with application(cluster) as s3:
+                s3.create_bucket(Bucket="photos")
+            (bucket,) = fs.buckets.list(history_bytes=True)
+        assert (bucket.name, bucket.expendable_history, bucket.history_bytes) == ("photos", None, None)
