@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.net.tls import client_context
+from raftfs.common.thread_pool import to_thread
 from raftfs.config import NodeConfig
 from raftfs.errors import ConfigError
 
@@ -50,7 +51,7 @@ async def wait_until_safe_to_restart(kept: NodeConfig, stable_s: float = limits.
     needed_s = stable_s * (kept.members.index(kept.me) + 1)
     ready_since_s = None
     while True:
-        if not await asyncio.to_thread(_are_others_ready, kept):
+        if not await to_thread(_are_others_ready, kept):
             ready_since_s = None
         else:
             if ready_since_s is None:

@@ -21,6 +21,7 @@ from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.common.disk import fsync
 from raftfs.common.net.addresses import in_the_clear, split_address
 from raftfs.common.net.tokens import digest_of, make_token, read_token
+from raftfs.common.thread_pool import to_thread
 from raftfs.config import NodeConfig
 from raftfs.errors import ConfigError, RaftfsError
 from raftfs.server.node import Node
@@ -174,7 +175,7 @@ class StandaloneServer:
         options = self._options
         ca = None if options.ca is None else os.path.abspath(options.ca)
         local = Connection("local", options.endpoints, ca=ca, token=options.token, saved_by="raftfs serve")
-        if await asyncio.to_thread(save_automatically, local):
+        if await to_thread(save_automatically, local):
             log.info("saved as the connection local: try `raftfs ls local:/`")
 
     async def _set_up_until_done(self, client: AsyncClient) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from os import PathLike
 from pathlib import Path
@@ -30,6 +29,7 @@ from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 
 
@@ -109,7 +109,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         """
         name = paths.normalize_target(remote)
         if isinstance(local, (str, PathLike)):
-            body = await asyncio.to_thread(_open_upload_source, local, name)
+            body = await to_thread(_open_upload_source, local, name)
         else:
             body = await open_body(local)
         with progress_reporter(progress, name) as report:
@@ -150,7 +150,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
         query = encoding.read_query_params(consistency, max_staleness, revision)
         target: Path | IO[bytes]
         if isinstance(local, (str, PathLike)):
-            target = await asyncio.to_thread(_download_destination, local, name)
+            target = await to_thread(_download_destination, local, name)
         else:
             target = local
         with progress_reporter(progress, name) as report:
@@ -159,7 +159,7 @@ class AsyncClient(FileTransferMixin, Namespaces):
                 async with enforce_call_timeout(timeout):
                     size = await self._download_file(name, target, query, tally, timeout)
         if isinstance(target, Path):
-            await asyncio.to_thread(durability.flush_names, [target])
+            await to_thread(durability.flush_names, [target])
         return size
 
     async def put_tree(

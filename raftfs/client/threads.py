@@ -1,4 +1,4 @@
-"""Replacements for ``asyncio.to_thread``, whose thread keeps running after its caller is cancelled.
+"""Replacements for ``to_thread``, whose thread keeps running after its caller is cancelled.
 
 Use them for work that changes local files, or uses something that the caller closes or unlocks. Do not use them for
 work that may block indefinitely, such as reading a pipe.
@@ -7,10 +7,11 @@ work that may block indefinitely, such as reading a pipe.
 from __future__ import annotations
 
 import asyncio
-import contextvars
 from collections.abc import Callable
 from functools import partial
 from typing import ParamSpec, Protocol, TypeVar
+
+from raftfs.common.thread_pool import start_in_thread
 
 
 class _Closeable(Protocol):
@@ -35,7 +36,7 @@ async def open_in_thread(call: Callable[P, R], /, *args: P.args, **kwargs: P.kwa
 
 
 async def _finish_despite_cancellation(call: Callable[[], T], discard: Callable[[T], object]) -> T:
-    running = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+    running = start_in_thread(call)
 
     def discard_result(_: object) -> None:
         if running.exception() is None:

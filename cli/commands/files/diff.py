@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 import subprocess
 import sys
@@ -16,6 +15,7 @@ import typer
 
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
 from raftfs_cli.arguments import connection, local_paths, revisions
 from raftfs_cli.arguments.completion import complete_store_path
@@ -130,12 +130,12 @@ async def _diff_files_and_return_equal(
             if file is None:
                 label = paths.normalize(side.path) + ("" if at is None else f"@{at}")
                 file = Path(temp_dir, str(number))
-                with await asyncio.to_thread(file.open, "wb") as copy:  # a stored link is compared as text
+                with await to_thread(file.open, "wb") as copy:  # a stored link is compared as text
                     await client.get(side.path, copy, revision=at)
             files.append(str(file))
             labels += ["--label", output.printable(label, allowed="")]
         command = [program, "-u", *labels, "--", *files]
-        done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=False)
+        done = await to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=False)
     if done.returncode > _EXIT_DIFFERENT:
         raise ConfigError(f"diff exited with code {done.returncode}")
     if output.is_json_mode():

@@ -23,6 +23,7 @@ from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import (
     Forbidden,
@@ -340,12 +341,12 @@ class ListingMixin(BaseClientMixin):
             while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
                 next_page = asyncio.create_task(fetch_page(cursor))
                 try:
-                    yield [await asyncio.to_thread(export_pages.decode_page, body, url)]
+                    yield [await to_thread(export_pages.decode_page, body, url)]
                     body, url = await next_page
                 finally:
                     next_page.cancel()
                     await asyncio.gather(next_page, return_exceptions=True)
-            yield [await asyncio.to_thread(export_pages.decode_page, body, url)]
+            yield [await to_thread(export_pages.decode_page, body, url)]
 
         return BatchIterator(pages())
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
@@ -31,6 +30,7 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
@@ -398,7 +398,7 @@ class TransactionMixin(ListingMixin):
         for number, body in asked.bodies.items():
             write = operations[number]
             if isinstance(body, Path) and isinstance(write, WriteOperation):
-                mode = (await asyncio.to_thread(os.stat, body)).st_mode
+                mode = (await to_thread(os.stat, body)).st_mode
                 metadata = await self._mode_metadata(write.path, mode, write.if_absent, timeout)
                 operations[number] = write.model_copy(update={"metadata": metadata | write.metadata})
         return operations
@@ -431,7 +431,7 @@ async def _inline_or_stage_contents(
             operations[number] = operations[number].model_copy(update=staged)
             return
         if isinstance(body, Path):  # opened only now, because the number of open files is limited
-            body = await spool_to_seekable(await asyncio.to_thread(open_local_body, body))
+            body = await spool_to_seekable(await to_thread(open_local_body, body))
         try:
             inline = None
             if body.size <= limits.INLINE_BYTES_MAX:
@@ -447,7 +447,7 @@ async def _inline_or_stage_contents(
                 body.close()
         operations[number] = operations[number].model_copy(update=changes)
 
-    smallest_first = await asyncio.to_thread(sorted, tx.bodies, key=lambda n: _content_size(tx.bodies[n]))
+    smallest_first = await to_thread(sorted, tx.bodies, key=lambda n: _content_size(tx.bodies[n]))
     await transfer.for_each(smallest_first, attach, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     await stager.flush_last_batch()
     return operations

@@ -26,6 +26,7 @@ from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AlreadyExists,
     Conflict,
@@ -234,7 +235,7 @@ async def save_download_to_path(
     if download.stop > limits.CLIENT_BLOCK_BYTES:
         await run_in_thread(temporary_files.free_space_for, local, download.stop)
     with DownloadTargetOpener(local, stored_mode=mode, changed_ns=changed_ns, may_replace=may_replace) as opener:
-        target = await asyncio.to_thread(opener.open_target)
+        target = await to_thread(opener.open_target)
         if stat_flags.S_ISLNK(mode or 0) and target.temporary is not None:
             raise OSError(
                 errno.EINVAL,
@@ -250,11 +251,11 @@ async def save_download_to_path(
 async def save_download_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
     done = 0
     async for block in _group_chunks(download.chunks()):
-        await asyncio.to_thread(write_all, file, block)
+        await to_thread(write_all, file, block)
         done += sum(map(len, block))
         on_progress(done)
         await wait_for_callbacks()
-    await asyncio.to_thread(file.flush)
+    await to_thread(file.flush)
 
 
 async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:

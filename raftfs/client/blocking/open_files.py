@@ -10,7 +10,6 @@ Looking at the current exception is no remedy: it would also discard a file that
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import io
 import os
@@ -22,6 +21,7 @@ from raftfs.client.api.file_objects.open_files import AsyncWriter
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import RaftfsError
 from raftfs.models import Entry
 
@@ -193,7 +193,7 @@ class RawWriter(io.RawIOBase):
             return self._writer.entry
         self._upload.raise_if_failed()
         await self._writer.abort()
-        return await self._writer.upload(await asyncio.to_thread(self._target.to_body))
+        return await self._writer.upload(await to_thread(self._target.to_body))
 
     def abort(self, *, wait: bool = True) -> None:
         """Discard everything that was written. ``wait``: block until the upload has stopped."""

@@ -26,6 +26,7 @@ from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
 from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.common.disk import portability
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
 
@@ -139,7 +140,7 @@ class PathBody(SeekableBody):
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         self._is_resumed |= start > self._read_bytes
         while start < self.size:
-            block = await asyncio.to_thread(self._read_block, start)
+            block = await to_thread(self._read_block, start)
             start += len(block)
             self._read_bytes = max(self._read_bytes, start)
             # The server may commit when it has the last byte, so nothing may fail after that.
@@ -170,7 +171,7 @@ class PathBody(SeekableBody):
         if self._is_resumed:
             raise self._modified_error()
         for number, start in enumerate(list(self._checksums), 1):
-            await asyncio.to_thread(self._read_block, start)
+            await to_thread(self._read_block, start)
             if number % _BLOCKS_PER_KEEPALIVE == 0 and len(last) > 1:
                 yield last[:1]
                 last = last[1:]
@@ -194,7 +195,7 @@ class FileObjectBody(SeekableBody):
         file.seek(self._start)
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
-        while start < self.size and (block := await asyncio.to_thread(self._read_block, start)):
+        while start < self.size and (block := await to_thread(self._read_block, start)):
             start += len(block)
             yield block
 
@@ -258,7 +259,7 @@ async def open_body(data: Source) -> Body:
     """Like ``make_body``, but call the methods of a file or an iterable in a worker thread."""
     if isinstance(data, (bytes, bytearray, memoryview, Body, AsyncIterable)):
         return make_body(data)
-    return await asyncio.to_thread(make_body, data)
+    return await to_thread(make_body, data)
 
 
 def make_body(data: Source) -> Body:
@@ -333,7 +334,7 @@ async def spool_to_seekable(body: Body) -> SeekableBody:
         return body
     file = SpooledTemporaryFile(BUFFERED_BODY_BYTES_MAX)  # noqa: SIM115 - the body reads it later
     async for chunk in body.chunks():
-        await asyncio.to_thread(file.write, chunk)
+        await to_thread(file.write, chunk)
     file.seek(0)
     return _SpooledBody(file)
 
@@ -376,7 +377,7 @@ def _wait_readable_if_nonblocking(file: IO[bytes]) -> bool:
 
 
 async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
-    with await asyncio.to_thread(open_existing_unbuffered, path, "rb") as file:
+    with await to_thread(open_existing_unbuffered, path, "rb") as file:
         async for block in _stream_pipe(file):
             yield block
 
@@ -384,10 +385,7 @@ async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
 async def _stream_pipe(file: io.FileIO) -> AsyncIterator[bytes]:
     """Yield a pipe's data as it arrives. A thread blocked in ``read`` cannot be interrupted, so poll first."""
     blocks = _read_blocks(file)
-    while (
-        await _wait_readable(file)
-        and (block := await asyncio.to_thread(next, blocks, _END_OF_STREAM)) is not _END_OF_STREAM
-    ):
+    while await _wait_readable(file) and (block := await to_thread(next, blocks, _END_OF_STREAM)) is not _END_OF_STREAM:
         yield cast("bytes", block)
 
 
@@ -410,7 +408,7 @@ async def _wait_readable(file: io.FileIO) -> bool:
 
 
 async def _iterate_in_thread(source: Iterator[bytes]) -> AsyncIterator[bytes]:
-    while (chunk := await asyncio.to_thread(next, source, _END_OF_STREAM)) is not _END_OF_STREAM:
+    while (chunk := await to_thread(next, source, _END_OF_STREAM)) is not _END_OF_STREAM:
         yield cast("bytes", chunk)
 
 

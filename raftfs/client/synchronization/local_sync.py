@@ -9,7 +9,6 @@ the transfer starts, and are not deleted if they have changed since.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import secrets
@@ -50,6 +49,7 @@ from raftfs.common.disk.file_attributes import (
     read_attributes,
 )
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     Conflict,
     DirectoryNotEmpty,
@@ -317,7 +317,7 @@ async def _sync_to_store(
         except OSError as error:
             handle_error(path, error)
     modes, same_bytes = await _compare_local_files(plan, files, stored, options)
-    await asyncio.to_thread(_compare_local_links, plan, links, stored, options)
+    await to_thread(_compare_local_links, plan, links, stored, options)
     files |= links
     # The guards against mass deletion run before the first change, so a rejected sync changes nothing.
     plan.validate(
@@ -433,9 +433,7 @@ async def _compare_local_files(
             with suppress(OSError):  # the upload reports the error
                 found = os.stat(path)
                 is_file, executable = entry.type == "file", bool(found.st_mode & stat_flags.S_IXUSR)
-                is_same = (
-                    is_file and entry.size == size and await asyncio.to_thread(file_matches_chunks, path, entry.chunks)
-                )
+                is_same = is_file and entry.size == size and await to_thread(file_matches_chunks, path, entry.chunks)
                 is_newer = not is_same and entry_mtime_ns(entry) > found.st_mtime_ns
                 # An upload may narrow the mode, and the change must not undo that.
                 uploaded = {} if is_same else metadata_for_upload(found.st_mode, entry.metadata)
@@ -512,7 +510,7 @@ async def sync_from_store(
     scan = _LocalScan()
     if options.delete:
         # Scan before the transfers, so that no file which appears during them is deleted.
-        scan = await asyncio.to_thread(_find_local_only_entries, local, listed, excluded)
+        scan = await to_thread(_find_local_only_entries, local, listed, excluded)
     for name, error in scan.unreadable.items():
         target.omit(name, error)
     stats = await _stat_local_entries(target, listed, dry_run=options.dry_run)
@@ -522,7 +520,7 @@ async def sync_from_store(
     plan.extra = [*scan.extra]
     files = {name: entry for name, entry in stored.items() if entry.type == "file"}
     await _compare_stored_files(plan, target, files, stats, options)
-    linked = await asyncio.to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
+    linked = await to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
     unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
     local_files = [name for name in existing if not existing[name]]
     local_files += [name for name, entry in scan.extra.items() if entry.fingerprint]
@@ -571,7 +569,7 @@ async def _compare_stored_files(
                 is_same = found is not None and link_matches_entry(target.path_of(name), entry)
             else:
                 is_same = found is not None and stat_flags.S_ISREG(found.st_mode) and found.st_size == entry.size
-                is_same = is_same and await asyncio.to_thread(file_matches_chunks, target.path_of(name), entry.chunks)
+                is_same = is_same and await to_thread(file_matches_chunks, target.path_of(name), entry.chunks)
             is_newer = found is not None and found.st_mtime_ns > entry_mtime_ns(entry)
             plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
 

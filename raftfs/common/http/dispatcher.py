@@ -33,6 +33,7 @@ from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol.headers import BUCKET_STAMP, TRANSFERRING
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import DeadlineExceeded, IncompleteBody, MethodNotAllowed, RaftfsError, Unavailable
 from raftfs.limits import (
     FAILOVER_S,
@@ -322,7 +323,7 @@ async def piece_to_bytes(piece: bytes | LocalPart | SocketPart) -> bytes:
         return piece
     assert isinstance(piece, LocalPart), "bytes of other connections go only to a peer that takes sockets"
     try:
-        return await asyncio.to_thread(piece.read)
+        return await to_thread(piece.read)
     except OSError as error:
         raise Unavailable(f"a chunk of the file is no longer readable: {error}", retry_after_s=FAILOVER_S) from error
 

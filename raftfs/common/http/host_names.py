@@ -7,7 +7,6 @@ name, because such a page has no token, and the certificate would not match its 
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Iterable
 from contextlib import suppress
@@ -16,6 +15,7 @@ from urllib.parse import urlsplit
 
 from raftfs.common.http.request import Request
 from raftfs.common.http.routes import RequiredAccess
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Forbidden
 
 
@@ -35,7 +35,7 @@ class AllowedHosts:
 
     async def is_host_allowed(self, host: str) -> bool:
         """Return True if the value of a ``Host`` header names this server. May query the DNS."""
-        return self.accepts_without_dns(host) or _normalize_host(host) in await asyncio.to_thread(_machine_names)
+        return self.accepts_without_dns(host) or _normalize_host(host) in await to_thread(_machine_names)
 
     def accepts_without_dns(self, host: str) -> bool:
         name = _normalize_host(host)

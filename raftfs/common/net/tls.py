@@ -21,6 +21,7 @@ from pathlib import Path
 from time import time
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
 
@@ -213,9 +214,9 @@ class Credentials:
     async def reload_if_changed(self) -> None:
         """Reload changed files once they have been stable between two calls, because a certificate and its key cannot
         be replaced atomically. Also warn if the certificate expires soon."""
-        before, self._seen_digest = self._seen_digest, await asyncio.to_thread(self._digest_of_files)
+        before, self._seen_digest = self._seen_digest, await to_thread(self._digest_of_files)
         if self._seen_digest == before and self._seen_digest != self._tried_digest:
-            await asyncio.to_thread(self.reload)
+            await to_thread(self.reload)
         self.warn_if_expiring()
 
     def warn_if_expiring(self) -> None:

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from raftfs import errors
 from raftfs.common.buckets import NULL_ID
+from raftfs.common.thread_pool import to_thread
 from raftfs.copying.migration.listing import ListedVersion
 from raftfs.copying.migration.minio_metadata import DriveVersion, read_versions
 from raftfs.copying.migration.objects import version_query
@@ -68,7 +69,7 @@ async def add_hidden_keys(
 
 async def _list_hidden_keys(run: ImportRun, bucket: SourceBucket) -> AsyncGenerator[list[ListedVersion], None]:
     keys = _search_drives(run.minio_drives, bucket.name)
-    while batch := await asyncio.to_thread(list[_HiddenKey], islice(keys, run.jobs)):
+    while batch := await to_thread(list[_HiddenKey], islice(keys, run.jobs)):
         lookups = [asyncio.ensure_future(_look_up(run, bucket, hidden)) for hidden in batch]
         try:
             for lookup in lookups:
@@ -93,7 +94,7 @@ async def _look_up(run: ImportRun, bucket: SourceBucket, hidden: _HiddenKey) -> 
 async def _confirm_versions(run: ImportRun, bucket: SourceBucket, hidden: _HiddenKey) -> list[ListedVersion]:
     """A drive can have missed writes and deletions, so only what MinIO confirms counts."""
     versions = []
-    for stored in await asyncio.to_thread(_read_all_versions, hidden.files):
+    for stored in await to_thread(_read_all_versions, hidden.files):
         if version := await _confirm_version(run, bucket, hidden.key, stored):
             versions.append(version)
     expected_id = None

@@ -13,6 +13,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.server.chunks import is_whole
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import summarize_uploads
@@ -25,7 +26,7 @@ _PAGE_CHUNKS: Final = 1000
 async def wait_until_no_leaks(data_dirs: Mapping[str, Path], timeout_s: float) -> list[str]:
     """Wait until the running nodes have deleted all garbage. On timeout, describe what remains."""
     end_s = time.monotonic() + timeout_s
-    while leaks := await asyncio.to_thread(_find_leaks, data_dirs):
+    while leaks := await to_thread(_find_leaks, data_dirs):
         if time.monotonic() > end_s:
             return [f"{timeout_s:g} s after the clients have stopped, {leak}" for leak in leaks]
         await asyncio.sleep(_POLL_S)

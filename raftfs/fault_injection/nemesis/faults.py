@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.nemesis.clock import is_clock_offset_detectable
 from raftfs.fault_injection.nemesis.full_store import FullStoreFault
 from raftfs.fault_injection.nemesis.membership import MembershipFaults
@@ -110,7 +111,7 @@ class Nemesis:
         return await self._kill_and_restart(self._servers.nodes, fault)
 
     async def _kill_and_restart(self, victims: Sequence[str], fault: Fault) -> str:
-        await asyncio.to_thread(self._servers.kill, victims)
+        await to_thread(self._servers.kill, victims)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
@@ -138,7 +139,7 @@ class Nemesis:
         slow = []
         for victim in rng.sample(self._servers.nodes, len(self._servers.nodes)):
             try:
-                if not await asyncio.to_thread(self._servers.stop, victim):
+                if not await to_thread(self._servers.stop, victim):
                     slow.append(victim)
             finally:
                 self._servers.start(victim)
@@ -196,11 +197,11 @@ class Nemesis:
     # Network
 
     async def _drop_packets_temporarily(self, drops: Sequence[DropRule], fault: Fault) -> None:
-        await asyncio.to_thread(self._network.add_drop_rules, drops)
+        await to_thread(self._network.add_drop_rules, drops)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
-            await asyncio.shield(asyncio.to_thread(self._network.remove_drop_rules, drops))
+            await asyncio.shield(to_thread(self._network.remove_drop_rules, drops))
 
     async def _partition_off_minority(self, node: str, fault: Fault, rng: random.Random) -> str:
         """Partition the cluster into a minority and a majority. Each frontend joins a random side."""
@@ -241,7 +242,7 @@ class Nemesis:
     async def _break_connections(self, node: str, fault: Fault, rng: random.Random) -> str:
         broken, end = 0, asyncio.get_running_loop().time() + fault.duration_s
         while asyncio.get_running_loop().time() < end:
-            broken += await asyncio.to_thread(self._network.break_connections, node)
+            broken += await to_thread(self._network.break_connections, node)
             await asyncio.sleep(_RESET_INTERVAL_S)
         return f"{broken} connections of {node} broken"
 
@@ -249,12 +250,12 @@ class Nemesis:
         percent = rng.randint(*_LOSS_PERCENT)
         hosts = self._servers.nodes if rng.random() < 0.5 else [node]
         for host in hosts:
-            await asyncio.to_thread(self._network.add_packet_loss, host, percent)
+            await to_thread(self._network.add_packet_loss, host, percent)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
             for host in hosts:
-                await asyncio.shield(asyncio.to_thread(self._network.add_packet_loss, host, -percent))
+                await asyncio.shield(to_thread(self._network.add_packet_loss, host, -percent))
         return f"{percent} % of the packets to {' '.join(hosts)} lost"
 
     async def _limit_bandwidth(self, node: str, fault: Fault, rng: random.Random) -> str:
@@ -277,12 +278,12 @@ class Nemesis:
         """Degrade the network link of one node or of all, and return the names of the affected nodes."""
         hosts = list(self._servers.nodes) if rng.random() < 0.5 else [node]
         for host in hosts:
-            await asyncio.to_thread(switch, host, True)
+            await to_thread(switch, host, True)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
             for host in hosts:
-                await asyncio.shield(asyncio.to_thread(switch, host, False))
+                await asyncio.shield(to_thread(switch, host, False))
         return " ".join(hosts)
 
     # Disks and clocks
@@ -299,12 +300,12 @@ class Nemesis:
 
     async def _fill_disks_temporarily(self, nodes: Sequence[str], fault: Fault) -> str:
         for node in nodes:
-            await asyncio.to_thread(self._servers.fill_disk, node)
+            await to_thread(self._servers.fill_disk, node)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
             for node in nodes:
-                await asyncio.shield(asyncio.to_thread(self._servers.restore_free_space, node))
+                await asyncio.shield(to_thread(self._servers.restore_free_space, node))
         return f"no room on {' '.join(nodes)}"
 
     async def _step_one_clock(self, node: str, fault: Fault, rng: random.Random) -> str:

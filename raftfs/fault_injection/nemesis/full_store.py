@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from raftfs.client import AsyncClient
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import NotFound, RaftfsError, StorageFull
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
 from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS, PACK_BYTES_MAX
@@ -55,7 +56,7 @@ class FullStoreFault:
         async with AsyncClient(urls, deadline_s=_REQUEST_S_MAX, **self._servers.client_options) as fs:
             try:
                 for node in nodes:
-                    await asyncio.to_thread(self._servers.limit_free_space, node, _FREE_BYTES)
+                    await to_thread(self._servers.limit_free_space, node, _FREE_BYTES)
                 names = await _write_until_cluster_is_full(fs, directory)
                 await self._delete_and_verify_recovery(fs, names, nodes)
             except _StepFailed as stuck:
@@ -65,7 +66,7 @@ class FullStoreFault:
                 return "files filled the disks, but a clock step paused the pruning of history"
             finally:
                 for node in nodes:
-                    await asyncio.shield(asyncio.to_thread(self._servers.limit_free_space, node, None))
+                    await asyncio.shield(to_thread(self._servers.limit_free_space, node, None))
         return f"{len(names)} files filled the disks, and three quarters were deleted"
 
     async def _delete_and_verify_recovery(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:

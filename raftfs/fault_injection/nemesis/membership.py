@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import aiohttp
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.servers import ServerProcesses
 
@@ -55,14 +56,14 @@ class MembershipFaults:
                 return None  # the previous member may not have recovered its data
             if node not in self._servers.initial_nodes:
                 node = rng.choice(self._servers.initial_nodes)
-            await asyncio.to_thread(self._servers.kill_and_wipe, node)
+            await to_thread(self._servers.kill_and_wipe, node)
             self._servers.start(node)
             seen = await self._await_wiped_member_rejection(node, lasts_s)
             if seen is None:
                 return f"{node} emptied, and let in"
             reused = rng.random() < 0.5
             if not reused:
-                await asyncio.to_thread(self._servers.kill_and_wipe, node)
+                await to_thread(self._servers.kill_and_wipe, node)
             await self._request_member_replacement(node, rng)
             self._servers.start(node)
             await self._wait_until_voter(node, "replaced")
@@ -77,7 +78,7 @@ class MembershipFaults:
                 return None
             new = self._servers.spare
             assert new is not None
-            await asyncio.to_thread(self._servers.kill_and_wipe, new)
+            await to_thread(self._servers.kill_and_wipe, new)
             self._servers.start(new)
             body = {"id": new, "peer": self._servers.peers[new], "url": self._servers.urls[new]}
             await self._send_until_done("POST", "members", body, f"{new} was not added", rng)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import time
 from collections.abc import Iterator, Mapping
@@ -12,6 +11,7 @@ from typing import Any, Final
 from raftfs import errors, limits
 from raftfs.client.blocking.client import Client
 from raftfs.common.revisions import FileRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis import bodies
 from raftfs.fault_injection.nemesis.operations import OPERATION_S_MAX, VALUE_KEY, ClientResults
@@ -44,7 +44,7 @@ class OpenFileWriter:
         self._rng = rng
 
     async def close(self) -> None:
-        await asyncio.to_thread(self._client.close)
+        await to_thread(self._client.close)
 
     async def write(self, path: str, seen: str, etag: str | None) -> None:
         """Replace the version that a read has returned, or create the file if it had no ETag. Record the outcome."""
@@ -56,7 +56,7 @@ class OpenFileWriter:
         note = "open file"
         is_unknown = False
         try:
-            entry = await asyncio.to_thread(self._write_file, path, value, etag)
+            entry = await to_thread(self._write_file, path, value, etag)
             result = h.CREATED if etag is None else h.REPLACED
             revision = entry.revision
             self._results.responses[STORED] += 1

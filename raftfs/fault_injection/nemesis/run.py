@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.disk_checks import find_missing_replicas, wait_until_no_leaks
 from raftfs.fault_injection.nemesis.faults import Nemesis
@@ -137,7 +138,7 @@ class _NemesisTrial(FaultTrial):
             self.report.complaints.append(f"faults were still active {_FAULT_TAIL_S_MAX:g} s after the end of the run")
 
     async def heal_faults(self) -> None:
-        await asyncio.to_thread(self._network.heal)
+        await to_thread(self._network.heal)
 
     async def find_leaks(self) -> list[str]:
         data_dirs = {node: self.servers.data_dir(node) for node in self.servers.nodes}

@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal
 
 from raftfs.client import AsyncClient
+from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
 from raftfs.fault_injection.nemesis.clients import Workload
@@ -131,13 +132,13 @@ class FaultTrial(ABC):
             for task in monitors:
                 task.cancel()
             await asyncio.gather(*monitors, return_exceptions=True)
-            await asyncio.to_thread(self.servers.heal)
+            await to_thread(self.servers.heal)
             with suppress(*((TimeoutError,) if self.is_aborted else ())):
                 await self.workload.stop()
 
     async def _keep_restarting_crashed_servers(self) -> None:
         while True:
-            await asyncio.to_thread(self.servers.restart_crashed_servers)
+            await to_thread(self.servers.restart_crashed_servers)
             await asyncio.sleep(_CRASH_POLL_S)
 
     async def _find_recovery_problems(self, gateways: S3Gateways) -> list[str]:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
@@ -129,7 +130,7 @@ class _PowerCutTrial(FaultTrial):
     async def start_servers(self) -> None:
         """Start the nodes, and cut the power several times during their first start."""
         for disk in self._disks.values():
-            await asyncio.to_thread(disk.power_on)
+            await to_thread(disk.power_on)
         for name in [*FRONTENDS, *self.servers.gateways]:
             self.servers.start(name)
         for _ in range(_FIRST_START_CUTS):
@@ -199,22 +200,22 @@ class _PowerCutTrial(FaultTrial):
 
     async def _schedule_power_cuts(self, names: Sequence[str], changes_max: int) -> None:
         for name in names:
-            await asyncio.to_thread(self._disks[name].cut_power_after_changes, self._rng.randint(1, changes_max))
+            await to_thread(self._disks[name].cut_power_after_changes, self._rng.randint(1, changes_max))
 
     async def _wait_for_power_cuts(self, names: Sequence[str]) -> None:
         """Wait until all named nodes have lost power, for at most ``_CUT_WAIT_S_MAX``. Nodes without power hang."""
         end = time.monotonic() + _CUT_WAIT_S_MAX
         for name in names:
-            await asyncio.to_thread(self._disks[name].wait_for_power_cut, max(0.0, end - time.monotonic()))
+            await to_thread(self._disks[name].wait_for_power_cut, max(0.0, end - time.monotonic()))
 
     async def _start_nodes(self, names: Sequence[str]) -> None:
         for name in names:
-            await asyncio.to_thread(self.servers.start, name)
+            await to_thread(self.servers.start, name)
 
     async def _power_cycle_and_check_terms(self, names: Sequence[str], kind: str) -> None:
         """Power-cycle the named nodes' disks, and check that no node's Raft term was lost. The nodes stay stopped."""
         await self.observer.poll_statuses()  # afterwards, no node may have a lower term than it reports now
-        await asyncio.to_thread(self._kill_nodes_and_cycle_disks, names)
+        await to_thread(self._kill_nodes_and_cycle_disks, names)
         self._cut_counts[kind] += 1
         for name in names:
             if (term := _read_stored_term(self._disks[name].files_dir_at_power_on)) < (

@@ -18,6 +18,7 @@ from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError, Diverged, RaftfsError
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
@@ -147,7 +148,7 @@ class Mount:
             invalidator = CacheInvalidator(view)
             stack.callback(invalidator.close)
             stack.push_async_callback(view.kernel.name_expiry.close)
-            device = await asyncio.to_thread(FuseDevice, self._directory, self._options)
+            device = await to_thread(FuseDevice, self._directory, self._options)
             stack.callback(device.close)
             files.note_mounted(device.st_dev)
             self._channel = FuseChannel(device.descriptor, files.handlers(), errnos.errno_for)
@@ -203,7 +204,7 @@ class Mount:
         if ended.done() and ended.exception() is None:
             self._device.mark_unmounted()
         else:
-            await asyncio.to_thread(self._device.unmount)
+            await to_thread(self._device.unmount)
         await self._files.save_on_unmount()
         tasks = [*self._tasks, *([self._renew_task] if self._renew_task else [])]
         for task in tasks:

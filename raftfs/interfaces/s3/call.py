@@ -15,6 +15,7 @@ from raftfs.client.gateway_client import AnonymousClient, GatewayClient, PublicA
 from raftfs.common import paths, permissions
 from raftfs.common.http import Response
 from raftfs.common.http.proxies import is_forwarded_from_https
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.interfaces.s3.auth.signature_v4 import Signer
 from raftfs.interfaces.s3.body import VerifiedBody
@@ -195,7 +196,7 @@ class S3Call:
         if not content.size:
             raise S3Error("MissingRequestBodyError")
         # Parse in a thread, because a large document would block all other requests.
-        return await asyncio.to_thread(xml.parse, await content.read(), root, SCHEMAS[root])
+        return await to_thread(xml.parse, await content.read(), root, SCHEMAS[root])
 
     async def not_found_error(self, code: str = "NoSuchKey", bucket: str | None = None) -> S3Error:
         """Return NoSuchBucket if ``bucket`` (default: the request's) does not exist, otherwise the error ``code``."""

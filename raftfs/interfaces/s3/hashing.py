@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
+from raftfs.common.thread_pool import start_in_thread
 from raftfs.interfaces.s3.protocol.checksums import Hasher
 from raftfs.limits import SLOW_CLIENT_S
 
@@ -34,8 +35,8 @@ class ParallelHasher:
         self._batch.append(piece)
         self._batch_bytes += len(piece)
         if self._batch_bytes >= _BATCH_BYTES or time.monotonic() - self._batch_started_s > SLOW_CLIENT_S:
-            batch, loop = await self._take_batch(), asyncio.get_running_loop()
-            self._running = [loop.run_in_executor(None, _feed, hasher, batch) for hasher in self._hashers]
+            batch = await self._take_batch()
+            self._running = [start_in_thread(_feed, hasher, batch) for hasher in self._hashers]
 
     async def finish(self) -> None:
         """Return once the hashers have processed all data."""

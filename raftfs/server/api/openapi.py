@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Iterable, Sequence
 from functools import cache
@@ -16,6 +15,7 @@ import raftfs
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.response import PROBLEM_CONTENT_TYPE
 from raftfs.common.http.routes import RequiredAccess
+from raftfs.common.thread_pool import to_thread
 from raftfs.models import Problem
 from raftfs.server.api.protocol.operations import (
     ApiOperation,
@@ -45,7 +45,7 @@ class OpenApiRoute(RouteGroup):
         responses={200: ResponseSpec("OpenAPI 3.1", _JSON_TYPE)},
     )
     async def get(self, request: Request) -> Response:
-        spec = await asyncio.to_thread(document)
+        spec = await to_thread(document)
         prefix = request.client.folder or request.headers.get(header_names.PATH_PREFIX, "")
         if prefix and prefix.isascii():  # other bytes may not be encodable as JSON
             spec = spec | {"servers": [{"url": prefix}]}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -16,6 +15,7 @@ from raftfs.common.http.conditions import parse_range
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.protocol.local_reads import FallbackReason, LocalRead, LocalResponse, MemberName, ReplicaUnusable
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs.server.data_directory import read_identity
 from raftfs.server.local_replica.chunks import LocalChunks
@@ -54,7 +54,7 @@ class LocalReplica:
 
     async def identify_member(self) -> MemberName:
         try:
-            identity = await asyncio.to_thread(read_identity, self._data_dir)
+            identity = await to_thread(read_identity, self._data_dir)
         except (OSError, CorruptData) as error:
             raise ReplicaUnusable("directory", f"cannot read {self._data_dir}: {error}") from None
         if identity is None:

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ParamSpec, TypeVar
 
 from raftfs.common.contexts import fresh_context
+from raftfs.common.thread_pool import to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.state import Reader
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
@@ -51,8 +52,8 @@ class WorkerPool:
     async def close(self) -> None:
         """Wait for the running calls, and drop the queued ones."""
         self._is_closed = True
-        await asyncio.to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
-        await asyncio.to_thread(self._brief_thread.close)
+        await to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
+        await to_thread(self._brief_thread.close)
 
 
 class DatabaseReaderThread:
@@ -86,7 +87,7 @@ class DatabaseReaderThread:
 
     async def close(self) -> None:
         await asyncio.get_running_loop().run_in_executor(self._pool, self._close_reader)
-        await asyncio.to_thread(self._pool.shutdown)
+        await to_thread(self._pool.shutdown)
 
 
 class BackgroundTasks:

@@ -26,6 +26,7 @@ from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
@@ -134,8 +135,8 @@ class FileTransferMixin(StoreCalls):
         async def send(item: LocalFile) -> None:
             path, name, _ = item
             try:
-                metadata = keep(await asyncio.to_thread(os.stat, path))
-                body = await asyncio.to_thread(open_local_body, path)
+                metadata = keep(await to_thread(os.stat, path))
+                body = await to_thread(open_local_body, path)
                 options = conditions.get(name, {})
                 entry = await self._upload_file(
                     name, body, tally, None, metadata=metadata, parents=True, ack=ack, **options
@@ -180,7 +181,7 @@ class FileTransferMixin(StoreCalls):
         the offending file fails. Raise if no server is reachable or the outcome is unknown, because retrying would not
         help.
         """
-        contents = await asyncio.to_thread(transfer.read_small_files, files)
+        contents = await to_thread(transfer.read_small_files, files)
         if not contents:
             return {}
 

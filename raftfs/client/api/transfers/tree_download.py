@@ -3,7 +3,6 @@ continues."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -23,6 +22,7 @@ from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.threads import run_in_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.models import Consistency, Entry
 
@@ -75,7 +75,7 @@ class LocalTarget:
         return results
 
     async def omit_colliding_names(self, names: Iterable[str]) -> None:
-        collisions = await asyncio.to_thread(find_name_collisions, self.path, names)
+        collisions = await to_thread(find_name_collisions, self.path, names)
         for name, error in collisions.items():
             self.omit(name, error)
 
@@ -110,7 +110,7 @@ class LocalTarget:
 
         await self.try_each(sorted(parents.union(metadata)), create)
         await run_in_thread(durability.flush_directories, changed)
-        self._abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(self.path_of, ready))
+        self._abandoned = await to_thread(temporary_files.find_abandoned, map(self.path_of, ready))
         await run_in_thread(temporary_files.remove_large_leftovers, self._abandoned_except(entries))
 
     async def download_links(

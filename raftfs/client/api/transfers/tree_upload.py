@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
@@ -20,6 +19,7 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import is_stored_link
 from raftfs.common import paths
+from raftfs.common.thread_pool import to_thread
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden
 
@@ -33,7 +33,7 @@ async def scan_for_upload(
     client: StoreCalls, local: Path, top: str, excluded: ExcludeRules | None = None
 ) -> ScannedLocalTree:
     """Like ``scan_local_tree``, but do not follow a link whose counterpart in the store is a link too."""
-    tree = await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded)
+    tree = await to_thread(transfer.scan_local_tree, local, top, excluded)
     stored_links = set()
 
     async def look_up(path: str) -> None:
@@ -44,7 +44,7 @@ async def scan_for_upload(
     await transfer.for_each(tree.followed_links, look_up, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     if not stored_links:
         return tree
-    return await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded, stored_links)
+    return await to_thread(transfer.scan_local_tree, local, top, excluded, stored_links)
 
 
 def warn_about_followed_links(links: Collection[str], sent: Iterable[str]) -> None:

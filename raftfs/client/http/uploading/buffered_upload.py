@@ -23,6 +23,7 @@ from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads, send_staging_request
 from raftfs.client.http.uploading.upload_patches import PatchLog
 from raftfs.common.protocol.upload_names import Owner
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable, UploadNotFound
 
 _NO_CONTENT: Final = frozenset({204})
@@ -262,7 +263,7 @@ class BufferedUpload:
         name = self._uploads.add()
         start = 0
         batches = self._patches.encode_batches(self.size)
-        while batch := await asyncio.to_thread(next, batches, None):
+        while batch := await to_thread(next, batches, None):
             stop, patches = batch
             query = {"upload": name, "offset": str(start), "source_upload": source, "source_length": str(stop - start)}
             try:

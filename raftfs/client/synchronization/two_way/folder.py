@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import stat
 import sys
@@ -23,6 +22,7 @@ from raftfs.client.local.stored_links import read_link
 from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, LINK_MARK, SyncedFile, VolumeIdentity
 from raftfs.common import paths
 from raftfs.common.disk.mounts import read_mounts
+from raftfs.common.thread_pool import to_thread
 
 _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
 
@@ -60,7 +60,7 @@ class LocalSyncTree:
             self.path.stat()  # ``exists`` would report an unreadable directory as missing, and thus as empty
         except FileNotFoundError:
             return
-        tree = await asyncio.to_thread(self._list, top, excluded, known, links_in_store)
+        tree = await to_thread(self._list, top, excluded, known, links_in_store)
         for path, error in tree.rejected:
             on_error(path, error)
             self.unreadable.add(path.relative_to(self.path).as_posix())
@@ -70,7 +70,7 @@ class LocalSyncTree:
         empty = [paths.relative_to(name, top) for name in tree.empty_directories]
         self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in ancestor_paths(name)}
         self.directories.update(empty)
-        await asyncio.to_thread(self._scan_symlinks_and_volumes)
+        await to_thread(self._scan_symlinks_and_volumes)
 
         async def digest(name: str) -> None:
             fingerprint = self.current_fingerprint(name)
@@ -83,7 +83,7 @@ class LocalSyncTree:
                 self.content_ids[name] = before.content_id
                 return
             try:
-                self.content_ids[name] = await asyncio.to_thread(self._compute_content_id, name)
+                self.content_ids[name] = await to_thread(self._compute_content_id, name)
             except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
                 self.vanished.add(name)
             except OSError as error:

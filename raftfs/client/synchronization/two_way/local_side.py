@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Collection, Mapping
 
@@ -13,6 +12,7 @@ from raftfs.client.synchronization.two_way.downloads import download_files
 from raftfs.client.synchronization.two_way.local_changes import LocalChangeApplier
 from raftfs.client.synchronization.two_way.side import Side
 from raftfs.client.threads import run_in_thread
+from raftfs.common.thread_pool import to_thread
 
 
 class LocalSide(Side):
@@ -33,7 +33,7 @@ class LocalSide(Side):
         return found
 
     async def _find_moves(self) -> dict[str, str]:
-        return await asyncio.to_thread(moves.find_local_moves, self._plan)
+        return await to_thread(moves.find_local_moves, self._plan)
 
     async def _make_directories(self, names: set[str]) -> None:
         await run_in_thread(self._applier.make_directories, names)

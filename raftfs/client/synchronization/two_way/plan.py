@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import os
 import platform
@@ -26,6 +25,7 @@ from raftfs.client.synchronization.two_way.record import (
 )
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import is_executable
+from raftfs.common.thread_pool import to_thread
 
 _PAGE_BYTES: Final = 4096
 
@@ -167,7 +167,7 @@ class TwoWaySyncPlan:
         if (digest := whole_file_digest(entry)) is not None or name in local.stored_links:
             return digest == digest_of(local.content_ids[name])
         try:
-            is_same = await asyncio.to_thread(file_matches_chunks, local.path / name, entry.chunks)
+            is_same = await to_thread(file_matches_chunks, local.path / name, entry.chunks)
         except OSError:
             return None
         return None if is_same and not local.is_unchanged_since_scan(name) else is_same

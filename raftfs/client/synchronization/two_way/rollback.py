@@ -7,7 +7,6 @@ to the bookmark's revision. All other files in the record are looked up in the s
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -23,6 +22,7 @@ from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
 
@@ -138,12 +138,12 @@ class SyncRecordValidator:
             return digest == known.digest
         path = self._local / name
         with suppress(OSError):  # reading the local file saves a download
-            if file_fingerprint(path) == known.fingerprint != () and await asyncio.to_thread(
+            if file_fingerprint(path) == known.fingerprint != () and await to_thread(
                 file_matches_chunks, path, entry.chunks
             ):
                 return True
         hashed = blake3()
         for start in range(0, entry.size, limits.CHUNK_BYTES):
             data = await self._client.read(entry.path, start=start, stop=start + limits.CHUNK_BYTES, revision=revision)
-            await asyncio.to_thread(hashed.update, data)
+            await to_thread(hashed.update, data)
         return hashed.hexdigest() == known.digest

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -29,6 +28,7 @@ from raftfs.client.synchronization.two_way.rollback import SyncRecordValidator
 from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.client.threads import run_in_thread
 from raftfs.common.disk.user_state import locked_state_file
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
 from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
 
@@ -43,8 +43,8 @@ async def sync_two_way(
     deletion_limit.validate_max_delete(max_delete)
     if not trash_days >= 0:
         raise InvalidRequest(f"trash_days must be 0 or more, not {trash_days!r}", outcome="not_applied")
-    await asyncio.to_thread(stored_links.reject_created_links, local)
-    real_path = str(await asyncio.to_thread(local.resolve))
+    await to_thread(stored_links.reject_created_links, local)
+    real_path = str(await to_thread(local.resolve))
     cluster_id = await fetch_cluster_id(client)
     with (
         locked_state_file("syncs", cluster_id, top, real_path) as state,
@@ -105,12 +105,12 @@ async def _make_plan(
     await tree.scan(top, excluded, before, links, concurrency, on_error)
     is_guarded = not resync and max_delete != deletion_limit.NO_LIMIT_PERCENT
     if is_guarded:
-        await asyncio.to_thread(guards.check_disks_are_mounted, tree, stored, before, record.volumes)
+        await to_thread(guards.check_disks_are_mounted, tree, stored, before, record.volumes)
     plan = TwoWaySyncPlan(tree, stored, record)
     plan.partly_excluded_dirs = partly_excluded
     await plan.compute(concurrency)
     if is_guarded:
-        await asyncio.to_thread(guards.check_deletion_limit, plan, top, max_delete)
+        await to_thread(guards.check_deletion_limit, plan, top, max_delete)
     return plan
 
 
@@ -139,10 +139,10 @@ class _TwoWayRun:
         tree = self._tree
         self._context.report = report
         staying = [name for name in plan.stored if name not in plan.remove_remote]
-        if collisions := await asyncio.to_thread(names.find_name_collisions, tree.path, staying):
+        if collisions := await to_thread(names.find_name_collisions, tree.path, staying):
             raise next(iter(collisions.values()))
         directories = [tree.path / name for name in ("", *(tree.directories - tree.links.keys()))]
-        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, directories)
+        abandoned = await to_thread(temporary_files.find_abandoned, directories)
         await run_in_thread(self._clean_up_and_save_intent)
         try:
             await run_in_thread(temporary_files.remove_abandoned_downloads, abandoned)

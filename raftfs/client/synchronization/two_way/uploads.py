@@ -19,6 +19,7 @@ from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, Synced
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import execution_changes, is_executable, metadata_for_stat
 from raftfs.common.revisions import FileRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Forbidden, InvalidPath, NotFound, ObjectLocked, TooLarge
 
 ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
@@ -67,8 +68,8 @@ class Uploads:
             if name in self._tree.stored_links:
                 entry = await upload_link(self._client, local, path, **condition)
             else:
-                metadata = metadata_for_stat(await asyncio.to_thread(os.stat, local))
-                body = await asyncio.to_thread(open_local_body, local)
+                metadata = metadata_for_stat(await to_thread(os.stat, local))
+                body = await to_thread(open_local_body, local)
                 entry = await self._client._upload_file(
                     path, body, self._tally, None, metadata=metadata, parents=True, ack="quorum", **condition
                 )

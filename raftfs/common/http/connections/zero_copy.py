@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 from raftfs.common.http.dispatcher import slow_client_error
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.net.file_parts import Descriptor, LocalPart, SocketPart, socket_of
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Unavailable
 from raftfs.limits import RESPONSE_IDLE_S_MAX, SLOW_CLIENT_BLOCK_BYTES
 
@@ -49,7 +50,7 @@ class ZeroCopySender:
         try:
             while True:
                 before = part.sent_bytes
-                await asyncio.to_thread(part.send, self._socket)
+                await to_thread(part.send, self._socket)
                 self._pace.record(part.sent_bytes - before)
                 if part.is_finished:
                     return part.sent_bytes

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from contextlib import aclosing
 from typing import Final
@@ -10,6 +9,7 @@ from typing import Final
 from blake3 import blake3
 
 from raftfs.client.api.chunk_lists import chunks_with_offsets
+from raftfs.common.thread_pool import to_thread
 from raftfs.copying.replication.bucket.multipart import ObjectToWrite, choose_part_bytes, read_source_file_range
 from raftfs.copying.replication.bucket.requests import Bucket, ProviderError
 from raftfs.copying.replication.files.contents import UNREADABLE_ERRORS, SourceReader
@@ -37,7 +37,7 @@ async def _download_matches(reader: SourceReader, bucket: Bucket, version: Objec
     async with aclosing(bucket.download(version.put_args["Key"], [length for _, length in chunks])) as pieces:
         async for data in pieces:
             await reader.limiter.wait(len(data))
-            if (await asyncio.to_thread(blake3, data)).hexdigest() != next(expected)[0]:
+            if (await to_thread(blake3, data)).hexdigest() != next(expected)[0]:
                 return False
     return True
 
@@ -53,8 +53,8 @@ async def _etag_matches(reader: SourceReader, version: ObjectToWrite, etag: str)
         for start in starts:
             data = await read_source_file_range(reader, version, chunks, start, min(start + size, new.size))
             if is_multipart:
-                data = (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
-            await asyncio.to_thread(total.update, data)
+                data = (await to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
+            await to_thread(total.update, data)
     except UNREADABLE_ERRORS:  # the object may be the last good copy
         return False
     return total.hexdigest() == etag.partition("-")[0]

@@ -3,7 +3,6 @@ older version of a file, only the missing chunks are transferred."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
@@ -21,6 +20,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.uploading.private_uploads import Renewer, discard_uploads
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.copying.replication.bandwidth_limit import BandwidthLimiter
 from raftfs.copying.replication.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunk_digests
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
@@ -63,7 +63,7 @@ class SourceReader(NamedTuple):
                 unreadable.add(chunk.digest)
             raise
         unreadable.discard(chunk.digest)
-        digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await asyncio.to_thread(blake3, data)
+        digest = blake3(data) if len(data) <= limits.INLINE_BYTES_MAX else await to_thread(blake3, data)
         if digest.hexdigest() != chunk.digest:
             raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
         return data

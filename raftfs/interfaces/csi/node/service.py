@@ -25,6 +25,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.common.disk.mounts import read_mounts
 from raftfs.common.net.tokens import digest_of
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, RaftfsError
 from raftfs.interfaces.csi.existing_directories import (
     check_access,
@@ -118,7 +119,7 @@ class NodeService:
                 raise GRPCError(Status.ABORTED, f"{volume.id} was staged again by a concurrent call")
             if volume.has_process():
                 raise GRPCError(Status.ABORTED, f"the mount of {volume.id} is still saving files")
-            await asyncio.to_thread(volume.remove)
+            await to_thread(volume.remove)
         return Empty()
 
     async def publish(self, request: PublishRequest) -> Empty:
@@ -138,7 +139,7 @@ class NodeService:
             read_only, device = read_only or "ro" in spec.options, _require_live_device(volume)
             if (entry := read_mounts().get(target)) is None:
                 volume.add_publication(Publication(str(target), namespace, name, pod_uid))
-                await asyncio.to_thread(_bind, volume, target, device, read_only)
+                await to_thread(_bind, volume, target, device, read_only)
                 log.info("published %s for %s/%s", volume.id, namespace, name)
             elif not volume.owns(target, entry) or ("ro" in entry.options) != read_only:
                 raise GRPCError(Status.ALREADY_EXISTS, f"{target} has another volume, or another access mode")
@@ -151,7 +152,7 @@ class NodeService:
         target, _ = self._check_target(request.path)
         async with self._lock(volume):
             if (entry := read_mounts().get(target)) is None or volume.owns(target, entry):
-                await asyncio.to_thread(mount_table.detach, target)
+                await to_thread(mount_table.detach, target)
                 with suppress(FileNotFoundError):
                     target.rmdir()
             volume.remove_publication(target)

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, delete_copy, finish_deletions, read_record
 from raftfs.interfaces.mount.content.unsaved_limits import list_counted, parse_name
 
@@ -32,7 +33,7 @@ class UnsavedIndex:
     async def by_mount_point(self) -> dict[str, list[UnsavedFile]]:
         """Return the current unsaved files of each mount point, oldest first. An unknown mount point is ""."""
         async with self._lock:
-            return await asyncio.to_thread(self._refresh)
+            return await to_thread(self._refresh)
 
     def _refresh(self) -> dict[str, list[UnsavedFile]]:
         try:
@@ -59,7 +60,7 @@ class UnsavedIndex:
 
     async def expire(self, age_s_max: float) -> None:
         """Delete the reported copies that are older than this."""
-        await asyncio.to_thread(self._expire, time.time() - age_s_max)
+        await to_thread(self._expire, time.time() - age_s_max)
 
     def _expire(self, before_s: float) -> None:
         finish_deletions(self._directory)

@@ -6,7 +6,6 @@ the store has its data. A run that was interrupted in between finds the data the
 
 from __future__ import annotations
 
-import asyncio
 import fcntl
 import hashlib
 import os
@@ -26,6 +25,7 @@ from raftfs.client.http.encoding import guess_content_type
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import for_new_contents, without_privileges
 from raftfs.common.revisions import StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AlreadyExists,
     Conflict,
@@ -372,7 +372,7 @@ class _RangeBody(SeekableBody):
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for offset in range(self._range.start + start, self._range.stop, limits.CLIENT_BLOCK_BYTES):
-            yield await asyncio.to_thread(self._read, offset, min(limits.CLIENT_BLOCK_BYTES, self._range.stop - offset))
+            yield await to_thread(self._read, offset, min(limits.CLIENT_BLOCK_BYTES, self._range.stop - offset))
 
     def _read(self, offset: int, size: int) -> bytes:
         with self._file.open("rb") as opened:

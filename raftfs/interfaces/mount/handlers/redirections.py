@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, NamedTuple
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.mount.cache.inodes import Inode
 from raftfs.interfaces.mount.kernel.descriptors import FileIdentity, count_writable_descriptors
 
@@ -66,7 +67,7 @@ class RedirectionTracker:
         file = FileIdentity(self.st_dev, node.st_ino)
         try:
             async with asyncio.timeout(_INSPECTION_S):
-                return await asyncio.to_thread(count_writable_descriptors, thread, file)
+                return await to_thread(count_writable_descriptors, thread, file)
         except TimeoutError:
             return None
 

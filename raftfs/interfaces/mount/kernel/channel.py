@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final, TypeAlias
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.abi import FuseRequest, Opcode
 from raftfs.interfaces.mount.kernel.thread_status import is_dying
@@ -218,4 +219,4 @@ class FuseChannel:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.to_thread(self._notify_executor.shutdown)
+        await to_thread(self._notify_executor.shutdown)

@@ -19,6 +19,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final, TypeAlias
 
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.mount.kernel import abi, expiry_process
 from raftfs.interfaces.mount.kernel.expiry_process import NODE_ID_BYTES
 
@@ -77,7 +78,7 @@ class NameExpiry:
                     await self._receive_responses(ours)
                 if not self.is_running:
                     self._process = None
-                    raise ChildProcessError(f"it exited with status {await asyncio.to_thread(process.wait)}")
+                    raise ChildProcessError(f"it exited with status {await to_thread(process.wait)}")
             finally:
                 self._socket = None
                 self._requeue_in_flight()
@@ -99,7 +100,7 @@ class NameExpiry:
     async def close(self) -> None:
         """Wait for the child to exit after ``run`` has ended. It may first need the replies to requests in flight."""
         if self._process is not None:
-            await asyncio.to_thread(self._process.wait)
+            await to_thread(self._process.wait)
 
 
 def _start_child(descriptor: int, connection: socket.socket) -> subprocess.Popen[bytes]:

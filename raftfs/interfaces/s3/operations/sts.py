@@ -9,7 +9,6 @@ states the expiry, so that an expired key can be told from an unknown one after 
 
 from __future__ import annotations
 
-import asyncio
 import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,6 +18,7 @@ from typing import Final, TypeAlias
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.common.http import Response
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import SESSION_TOKEN, S3Query, S3Request
@@ -151,7 +151,7 @@ async def _session_grants(parameters: S3Query, store: AsyncClient) -> list[Grant
     if names != ["Policy"]:  # ignoring one would issue a key with more permissions than were requested
         raise _StsError("ValidationError", "A session policy must be given once, as the parameter Policy")
     try:
-        translation = await asyncio.to_thread(translate_policy, parameters.get_text("Policy"))
+        translation = await to_thread(translate_policy, parameters.get_text("Policy"))
         if not translation.names_user:
             return translation.grants
         parent = await store.auth.whoami()

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.common.net.spool import Spool, next_piece
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 
 _BLOCK_BYTES: Final = tarfile.BLOCKSIZE
@@ -67,7 +68,7 @@ async def _decompressed(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         if stream.eof:  # a gzip file can consist of several streams
             stream = zlib.decompressobj(_GZIP_WBITS)
         try:
-            yield await asyncio.to_thread(stream.decompress, data, limits.WRITE_SLICE_BYTES)
+            yield await to_thread(stream.decompress, data, limits.WRITE_SLICE_BYTES)
         except zlib.error as error:
             raise _malformed_error(str(error)) from None
         data = stream.unused_data if stream.eof else stream.unconsumed_tail

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import TooManyRequests
 
 _SCRYPT_COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and 0.2 s; stored hashes depend on these values
@@ -70,7 +71,7 @@ class PasswordChecker:
             mac = hmac.digest(self._mac_key, _encode_password(password), "sha256")
             if link.correct_mac is None:
                 async with self._hash_permit:
-                    computed = await asyncio.to_thread(hash_password, password, digest)
+                    computed = await to_thread(hash_password, password, digest)
                 if hmac.compare_digest(computed, password_hash):
                     link.correct_mac = mac
             if link.correct_mac is None or not hmac.compare_digest(mac, link.correct_mac):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import json
 from functools import partial
@@ -10,6 +9,7 @@ from typing import Any, TypeAlias
 
 from raftfs.common import encryption, paths
 from raftfs.common.http import Request, Response, json_response
+from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.formats import Since
 from raftfs.errors import UpgradeUnfinished
 from raftfs.models.configuration import ADMIN_SECTIONS, ConfigurationPage, SealedSecrets
@@ -70,7 +70,7 @@ class BackupRoutes(RouteGroup):
             return json_response(SealedSecrets(recipients=[], counts={}, data=""))
         sections = await self._read_admin_sections(request)
         request.reveals_secrets = True
-        sealed = await asyncio.to_thread(_seal_secrets, sections, recipients)
+        sealed = await to_thread(_seal_secrets, sections, recipients)
         return json_response(sealed, headers={"Cache-Control": "no-store"})
 
     async def _read_admin_sections(self, request: Request) -> _Sections:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
@@ -13,6 +12,7 @@ from raftfs import models
 from raftfs.common.buckets import MalformedSetting
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AlreadyExists,
     InvalidRequest,
@@ -147,7 +147,7 @@ class HistoryRoutes(RouteGroup):
             versions = [_version_json(one, lock, authors) for one, lock in zip(found, locks, strict=True)]
             return json_read_response({"versions": versions, **rest, "removals": removals}, info)
 
-        return await asyncio.to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
+        return await to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
 
     @json_write_endpoint(
         "POST /v1/forget",

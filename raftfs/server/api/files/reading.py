@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -21,6 +20,7 @@ from raftfs.common.protocol.headers import BUCKET_STAMP
 from raftfs.common.protocol.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.common.protocol.upload_names import private_owner
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.common.thread_pool import to_thread
 from raftfs.limits import FILE_BYTES_MAX, FRAMED_BODY_BYTES_MIN, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.server import state
 from raftfs.server.api.protocol.authors import (
@@ -214,7 +214,7 @@ class ReadRoutes(RouteGroup):
         authors.load(self.service.reader, (one.revision for one in page.entries))
         respond = partial(_listing_response, page, info, authors)
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
-            return await asyncio.to_thread(respond)
+            return await to_thread(respond)
         return respond()
 
     async def _list_keys_compactly(
@@ -308,7 +308,7 @@ async def respond_with_export(service: Service, page: state.ExportPage, info: Re
     authors.load(service.reader, (one.stat.revision for one in page.entries))
     stats = await service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
     page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
-    return await asyncio.to_thread(_export_response, page, info, authors)
+    return await to_thread(_export_response, page, info, authors)
 
 
 def may_exceed_frame(request: Request) -> bool:

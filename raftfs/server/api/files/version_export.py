@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 from raftfs import errors, limits
 from raftfs.common.http import Request, Response
 from raftfs.common.paths import ROOT, normalize
+from raftfs.common.thread_pool import to_thread
 from raftfs.models import version_export as shapes
 from raftfs.server.api.files.reading import json_read_response
 from raftfs.server.api.protocol.authors import author_json
@@ -61,7 +61,7 @@ class VersionExportRoute(RouteGroup):
         )
         page, info = await self.service.files.export_versions(selected, parse_read_options(request))
         if len(page.versions) > limits.EXPORT_PATHS_MAX:
-            return await asyncio.to_thread(_page_response, page, info)
+            return await to_thread(_page_response, page, info)
         return _page_response(page, info)
 
 

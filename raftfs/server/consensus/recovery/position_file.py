@@ -17,6 +17,7 @@ import msgspec
 
 from raftfs.common.disk import fsync
 from raftfs.common.net.decoding import UNDECODABLE
+from raftfs.common.thread_pool import start_in_thread, to_thread
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions
 
@@ -84,11 +85,11 @@ class LogPositionFile:
             while True:
                 await changed.wait()
                 changed.clear()
-                writing = asyncio.get_running_loop().run_in_executor(None, self.write, self.encode())
+                writing = start_in_thread(self.write, self.encode())
                 await asyncio.shield(writing)
                 await asyncio.sleep(_WRITE_INTERVAL_S)
         finally:
             if writing is not None:
                 await writing
             if changed.is_set():
-                await asyncio.to_thread(self.write, self.encode())
+                await to_thread(self.write, self.encode())

@@ -12,6 +12,7 @@ import asyncio
 from raftfs import limits
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.common.disk.write_tracking import TrackedStorage, describe_error
+from raftfs.common.thread_pool import to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 
@@ -100,4 +101,4 @@ class WriteHealth:
         return None
 
     async def close(self) -> None:
-        await asyncio.to_thread(self._thread.close)
+        await to_thread(self._thread.close)

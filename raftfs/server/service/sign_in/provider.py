@@ -25,6 +25,7 @@ from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.outgoing.proxies import tls_proxy_for
 from raftfs.common.outgoing.sessions import CachingResolver, read_body
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AuthorizationPending,
     ConfigError,
@@ -246,7 +247,7 @@ class IdentityProvider:
 
     async def _load(self) -> Discovered:
         config = self.config
-        files, metadata = await asyncio.to_thread(read_provider_files, config), Metadata(config.issuer)
+        files, metadata = await to_thread(read_provider_files, config), Metadata(config.issuer)
         if files.keys is None or config.client_id is not None:
             url = f"{config.issuer.rstrip('/')}/.well-known/openid-configuration"
             metadata = self._decode(await self._request(url, files.tls), Metadata)

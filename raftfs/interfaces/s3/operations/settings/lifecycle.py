@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from raftfs import errors
 from raftfs.client.api import legacy
 from raftfs.common.http import Response
+from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.protocol import lifecycle
 from raftfs.interfaces.s3.protocol.errors import S3Error
@@ -24,7 +24,7 @@ async def get_lifecycle(call: S3Call) -> Response:
 
 async def put_lifecycle(call: S3Call) -> Response:
     document, stored = await call.read_xml_body("LifecycleConfiguration"), await _load_rules(call)
-    rules = await asyncio.to_thread(lifecycle.parse_rules, document, stored, call.settings.lifecycle_day_s)
+    rules = await to_thread(lifecycle.parse_rules, document, stored, call.settings.lifecycle_day_s)
     rules = lifecycle.with_minimum_size(rules, call.request.header(lifecycle.MINIMUM_SIZE_HEADER))
     await _store_rules(call, rules)
     return Response(headers=lifecycle.minimum_size_header(rules))
