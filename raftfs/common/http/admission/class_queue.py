@@ -25,7 +25,8 @@ QUEUE_WAIT_S_MAX: Final = 20.0  # the limit of both the expected and the actual 
 _BURST_WAIT_S: Final = 5.0  # after this wait, a request may exceed the window, or is shed under overload
 _TOLERATED_BACKLOG: Final = 64  # one program may send this many at once, however slow the cluster is
 _CROWD_BACKLOG: Final = 1000  # such a backlog need not rise: its clients may have run out of connections
-_CROWD_WAIT_S_MAX: Final = 3.0  # the limit of its expected wait
+_CROWD_WAIT_S_MAX: Final = 3.0  # the limit of its wait
+_CROWD_OBSERVED_S_MIN: Final = 4.0  # until then, it may be a burst
 _SHED_AGE_S_MIN: Final = 0.2  # younger requests stay, and keep the window full
 _SHED_PER_CHECK_MAX: Final = 250  # more rejections at once would stall the admitted requests
 _CALM_S: Final = 2.0  # a queue forgets a load that has been gone for this long
@@ -41,6 +42,7 @@ class ClassQueue:
 
     def __init__(self, request_class: RequestClass, loop: asyncio.AbstractEventLoop) -> None:
         self._description = request_class.value.description
+        self._is_cheap = request_class.value.is_cheap
         self._loop = loop
         self.window = Window(request_class.value)
         self.owners: OrderedDict[str, OwnerQueue] = OrderedDict()  # in the order of their turns; none is empty
@@ -215,22 +217,29 @@ class ClassQueue:
 
         # If this becomes an overload, the old requests will be shed. Otherwise they are served when the surge ends.
         prefers_newest = estimator.is_surging or is_crowded or bool(self._to_shed)
+        if self._is_cheap and self._backlog >= _CROWD_BACKLOG:
+            prefers_newest = False  # only waiting slows down clients that have run out of connections
         self._newest_first = set(heavy_owners) if prefers_newest else set()
 
         patience_s = _BURST_WAIT_S if self._backlog > _TOLERATED_BACKLOG else QUEUE_WAIT_S_MAX
-        is_overloaded = is_crowded or (estimator.is_rising and expected_s > QUEUE_WAIT_S_MAX)
+        is_overloaded = estimator.is_rising and expected_s > QUEUE_WAIT_S_MAX
         if estimator.is_draining:
             if self._has_shed:  # the rest of an overload would delay new requests long after its end
-                self._start_shedding(heavy_owners, now_s)
+                self._start_shedding(heavy_owners, now_s - _SHED_AGE_S_MIN)
                 self._has_shed = False
-        elif is_overloaded and waited_s > patience_s and not self._to_shed:
-            self._start_shedding(heavy_owners, now_s)
+        elif self._to_shed:
+            return
+        elif is_crowded and estimator.observed_s > _CROWD_OBSERVED_S_MIN:
+            self._start_shedding(heavy_owners, now_s - _CROWD_WAIT_S_MAX)
+            self._has_shed = True
+        elif is_overloaded and waited_s > patience_s:
+            self._start_shedding(heavy_owners, now_s - _SHED_AGE_S_MIN)
             self._has_shed = True
 
-    def _start_shedding(self, owners: list[str], now_s: float) -> None:
+    def _start_shedding(self, owners: list[str], queued_before_s: float) -> None:
         self._to_shed.clear()
         for owner in owners:
-            self._to_shed.extend(_queued_before(self.owners[owner], now_s - _SHED_AGE_S_MIN))
+            self._to_shed.extend(_queued_before(self.owners[owner], queued_before_s))
 
     def _continue_shedding(self) -> None:
         for _ in range(min(len(self._to_shed), _SHED_PER_CHECK_MAX)):

@@ -17,12 +17,13 @@ _MEDIUM_WRITE_LATENCY_S: Final = FRAMED_WINDOW_S * 0.7
 
 class ClassTraits(NamedTuple):
     """How many requests of a class may be in progress: as many as complete within ``latency_s``, but always ``least``
-    (or a quarter of that, if they are very slow), and never more than ``most``. ``keeps_place``: one that takes long
-    still counts."""
+    (or a quarter of that, if they are very slow), and never more than ``most``. ``is_cheap``: rejecting one costs
+    nearly as much as serving it. ``keeps_place``: one that takes long still counts."""
 
     description: str
     least: int
     most: int
+    is_cheap: bool = False
     latency_s: float = ADMISSION_LATENCY_S
     keeps_place: bool = False
 
@@ -31,10 +32,10 @@ class RequestClass(Enum):
     """Requests of similar cost. Even a slow cluster completes ``least`` of them within seconds, and ``most`` of them
     saturate a fast one and fit into memory."""
 
-    SMALL_WRITE = ClassTraits("small writes", 64, 512)
+    SMALL_WRITE = ClassTraits("small writes", 64, 512, is_cheap=True)
     MEDIUM_WRITE = ClassTraits("medium uploads", 16, 64, latency_s=_MEDIUM_WRITE_LATENCY_S, keeps_place=True)
     LARGE_WRITE = ClassTraits("large uploads", 2, 64)
-    READ = ClassTraits("reads", 16, 512)
+    READ = ClassTraits("reads", 16, 512, is_cheap=True)
     DOWNLOAD = ClassTraits("large downloads", 8, 64)
     LISTING = ClassTraits("listings", 8, 256)
     OTHER = ClassTraits("other requests", 16, 256)

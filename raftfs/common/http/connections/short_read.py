@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-_READ_BYTES: Final = 8 * 1024
+_READ_BYTES: Final = 4 * 1024
 
 
 class ShortRead(asyncio.BufferedProtocol):
@@ -18,9 +18,10 @@ class ShortRead(asyncio.BufferedProtocol):
     def __init__(self, transport: asyncio.Transport, protocol: asyncio.Protocol) -> None:
         self._transport = transport
         self._protocol = protocol
-        self._buffer = bytearray(_READ_BYTES)
+        self._buffer = bytearray()
 
     def get_buffer(self, sizehint: int) -> bytearray:
+        self._buffer = bytearray(_READ_BYTES)  # only now, because thousands of connections may be idle
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
