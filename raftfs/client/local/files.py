@@ -266,8 +266,11 @@ def copy_permissions(new: int, target: Path, old: os.stat_result, stored_mode: i
         except OSError:  # the group differs, so it gets the permissions of "others"
             mode = mode & 0o707 | (mode & 0o007) << 3
     if sys.platform == "linux":
-        with suppress(OSError):
+        try:
             os.removexattr(new, _ACL_XATTR)  # inherited from the directory
+        except OSError as error:
+            if error.errno not in (errno.ENODATA, errno.ENOTSUP) and _ACL_XATTR in os.listxattr(new):
+                raise  # it would give access to users whom the old file excluded
         with suppress(OSError):
             for name in set(os.listxattr(target)) - {_CAPABILITIES_XATTR}:
                 with suppress(OSError):  # only root may set some of them
