@@ -143,13 +143,14 @@ class ExpendableHistoryPruner:
     async def _search(self) -> bool:
         """Find the next candidates. Return False if there are none, or if it is too early to look again."""
         started_s = self._context.clock.monotonic()
-        if self._search_after is None:
-            applied_index = self._context.consensus.applied_index
-            if started_s < self._next_search_s or applied_index == self._searched_index:
-                return False
-            self._searched_index = applied_index
+        applied_index = self._context.consensus.applied_index
+        starts_over = self._search_after is None
+        if starts_over and (started_s < self._next_search_s or applied_index == self._searched_index):
+            return False
         limit = limits.EXPENDABLE_CANDIDATES_MAX
         found = await self._thread.call(partial(find_oldest_candidates, after=self._search_after, limit=limit))
+        if starts_over:  # only now, so that a failed search is repeated although a full cluster applies nothing
+            self._searched_index = applied_index
         self._search_after = found[-1].version if len(found) == limit else None
         self._candidates.extend(found)
         self._holds_expire_s = 0.0  # some of these were current, and being read, a moment ago
@@ -181,8 +182,13 @@ class ExpendableHistoryPruner:
             started_s = self._context.clock.monotonic()  # waiting for a silent member needs no pause
             await self._proposer.propose(PruneExpendable(versions))
             while self._context.reader.run_query(has_unreferenced_contents):
+                await self._rest_after(started_s)
+                started_s = self._context.clock.monotonic()
                 await self._proposer.propose(PruneExpendable([]))
-        # Equal time for other requests: the longer pauses of ordinary pruning would let writers outrun this.
+        await self._rest_after(started_s)
+
+    async def _rest_after(self, started_s: float) -> None:
+        """Give other requests equal time. The longer pauses of ordinary pruning would let writers outrun this."""
         await asyncio.sleep(self._context.clock.monotonic() - started_s)
 
     async def _publish_holds(self) -> None:
