@@ -55,7 +55,7 @@ def decide(*, local: bool, remote: bool, local_changed: bool, remote_changed: bo
 
 @dataclass
 class SideChanges:
-    """What a run has to do on one side, and what has become of it."""
+    """The changes that a run plans for one side, and their results."""
 
     transfers: set[str] = field(default_factory=set)  # files that this side is to receive, and that were not tried yet
     removals: set[str] = field(default_factory=set)  # files and directories to delete, likewise

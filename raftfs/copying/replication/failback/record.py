@@ -1,4 +1,4 @@
-"""What the old source stores about its failback, so that any replicator or later command can continue it."""
+"""The record of a failback on the old source, so that any replicator or later command can continue it."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _KEY: Final = "failback"  # in ``Progress.copies``, because a node of release 0.
 
 
 class Choice(msgspec.Struct, frozen=True, tag="choice"):
-    """What to merge: the ``named`` paths and, with ``auto_merge``, everything outside buckets."""
+    """The paths to merge: the ``named`` paths and, with ``auto_merge``, everything outside buckets."""
 
     named: list[str] = []
     auto_merge: bool = True
 
 
 class Remainder(msgspec.Struct, frozen=True, tag="remainder"):
-    """What a failback has not merged: the changes at and below ``preserved``, except at and below ``merged``.
+    """The changes that a failback has not merged: those at and below ``preserved``, except at and below ``merged``.
     ``returned`` and ``common`` are the revisions of ``Trees.old`` and ``Trees.common``."""
 
     returned: StoreRevision

@@ -53,10 +53,12 @@ async def is_same_ignoring_chunking(new: TreeEntry, tree: RemoteTree, theirs: Tr
     if is_same_except_etag(new, theirs):
         return True
     new = with_etag_of(new, theirs)
-    if (new.type, new.size, new.content_type, new.metadata) != (
-        theirs.type, theirs.size, theirs.content_type, theirs.metadata,
-    ) or [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:  # fmt: skip
+    if new.type != theirs.type or new.size != theirs.size:
         return False
+    if new.content_type != theirs.content_type or new.metadata != theirs.metadata:
+        return False
+    if [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:
+        return False  # the boundaries are equal, so the digests differ
     for chunk in chunks_with_offsets(new.chunks):
         stop = chunk.start + chunk.length
         data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, revision=tree.revision)
