@@ -252,8 +252,8 @@ _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
 _CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
     "certificate",
-    "replace the certificate file, which the node reloads automatically; if systemd passes it as a credential "
-    "(as the playbooks configure it), run site.yml or restart the nodes one at a time",
+    "run site.yml, or replace the certificate file, which the node reloads automatically; if systemd passes it as a "
+    "credential, restart the nodes one at a time",
 )
 
 

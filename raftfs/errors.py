@@ -304,6 +304,8 @@ class NotTrusted(Unavailable, code="not_trusted"):
     sent."""
 
     title = "A trusted TLS connection could not be established"
+    is_expired = False
+    """True if the cause is an expired certificate."""
 
 
 class NotLeader(Unavailable, code="not_leader"):

@@ -20,7 +20,7 @@ from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.common.wording import describe_decode_error
 from raftfs.common.wording import human_bytes as human_bytes
 from raftfs.compatibility.client_only import explain_import_error
-from raftfs.errors import ConfigError, RaftfsError, Unauthorized, Unavailable
+from raftfs.errors import ConfigError, NotTrusted, RaftfsError, Unauthorized, Unavailable
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable
 
@@ -266,6 +266,8 @@ def _error_hint_key(error: RaftfsError) -> str:
     """Return the key into ``_HINTS``: the error's code, or a more specific key if the code is ambiguous."""
     if isinstance(error, Unavailable) and error.unreachable_endpoint == ENDPOINT_DEFAULT:
         return "no_answer_here"
+    if isinstance(error, NotTrusted) and error.is_expired:
+        return "certificate_expired"
     if isinstance(error, Unauthorized) and error.is_session_ended:
         return "session_ended"  # needs no hint
     if error.code == "is_a_directory" and error.outcome == "not_applied" and _command_name != "rm":
@@ -293,6 +295,7 @@ _HINTS = {
     "unauthorized": "run `raftfs login`, or pass an access token with --token or RAFTFS_TOKEN",
     "no_binding": "ask an administrator to run `raftfs binding rejections`, then `raftfs binding create`",
     "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
+    "certificate_expired": "renew that certificate, for example with the playbook site.yml, or correct the clock",
     "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
     "put is_a_directory": "use -r to copy directories",
     "get is_a_directory": "use -r to copy directories",

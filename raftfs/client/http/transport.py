@@ -50,7 +50,7 @@ from raftfs.client.options import Options, check_duration
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.sockets import end_when_unacked
-from raftfs.common.net.tls import client_context, explain, explain_certificate_error, refused_by_server
+from raftfs.common.net.tls import client_context, explain, explain_certificate_error, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber, LivenessWatch, ProbeResult
 from raftfs.common.outgoing.retry_rule import (
@@ -640,7 +640,9 @@ def classify_connection_error(
     result: RaftfsError
     tls_problem = explain(error) if endpoint.startswith("https://") else None
     if tls_problem is not None and (not_connected or refused_by_server(error)):
-        return AttemptFailure(NotTrusted(f"cannot reach {endpoint}: {tls_problem}"), _NOT_SENT)
+        untrusted = NotTrusted(f"cannot reach {endpoint}: {tls_problem}")
+        untrusted.is_expired = is_expiry(error)
+        return AttemptFailure(untrusted, _NOT_SENT)
     if isinstance(error, TimeoutError) and not not_connected:
         result = DeadlineExceeded(f"{endpoint} did not respond in time")
     elif not_connected:

@@ -15,7 +15,7 @@ from typing import Final
 
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
-from raftfs.common.net.tls import Contexts
+from raftfs.common.net.tls import Contexts, describe_expiry
 from raftfs.common.workers import per_worker
 from raftfs.limits import (
     TLS_HANDSHAKE_S_MAX,
@@ -187,6 +187,8 @@ class TlsListener:
             while len(self._last_logged_s) >= TLS_REFUSALS_LOGGED_MAX:
                 del self._last_logged_s[next(iter(self._last_logged_s))]
             self._last_logged_s[(address, reason)] = now_s
+        if expiry := describe_expiry(self._tls):  # most clients close the connection without saying why
+            reason = f"{reason}; {expiry}: renew it"
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 

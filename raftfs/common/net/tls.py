@@ -17,6 +17,7 @@ import ssl
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from time import time
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
@@ -41,6 +42,8 @@ _CERTIFICATE_ALERT = re.compile(
     r"|CERTIFICATE_REVOKED|UNSUPPORTED_CERTIFICATE|ACCESS_DENIED|HANDSHAKE_FAILURE)"
 )
 
+_X509_CERTIFICATE_EXPIRED: Final = 10  # OpenSSL's verification code
+
 _NOT_TLS_REASONS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH", "HTTP_REQUEST")
 
 
@@ -51,6 +54,8 @@ class Contexts(Protocol):
     def server(self) -> ssl.SSLContext: ...
     @property
     def client(self) -> ssl.SSLContext: ...
+    @property
+    def expires_ms(self) -> int | None: ...
 
 
 Files: TypeAlias = tuple[Path | None, Path | None, Path | None]
@@ -111,6 +116,24 @@ def explain(error: BaseException) -> str | None:
         return "it does not use TLS on that port (try http:// instead of https://)"
     reasons = [getattr(cause, "reason", None) or str(cause) for cause in causes if isinstance(cause, ssl.SSLError)]
     return f"the TLS connection failed: {reasons[-1]}" if reasons else None
+
+
+def is_expiry(error: BaseException) -> bool:
+    """Return True if a handshake failed because the certificate of either side, or of its CA, has expired."""
+    for cause in _exception_chain(error):
+        if getattr(cause, "verify_code", None) == _X509_CERTIFICATE_EXPIRED:
+            return True
+        if _parse_alert(str(cause)) == "certificate expired":
+            return True
+    return False
+
+
+def describe_expiry(contexts: Contexts) -> str | None:
+    """Say when the local certificate expired, or return None if it has not."""
+    if contexts.expires_ms is None or contexts.expires_ms > time() * 1000:
+        return None
+    expired = datetime.fromtimestamp(contexts.expires_ms / 1000, UTC)
+    return f"this server's certificate expired on {expired:%Y-%m-%d at %H:%M} UTC"
 
 
 def refused_by_server(error: BaseException) -> bool:

@@ -225,6 +225,8 @@ class S3Source:
         reason = tls.explain(error) or str(error) or "the request timed out"
         if self._has_responded:
             advice = "run the import again when it is back"
+        elif tls.is_expiry(error):
+            advice = "renew its certificate"
         elif isinstance(error, aiohttp.ClientConnectorCertificateError):
             advice = "pass its CA with --source-ca"
         else:

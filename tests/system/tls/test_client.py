@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import pickle
+import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -59,6 +62,18 @@ async def test_expired_or_not_yet_valid_server_certificate_is_not_trusted(
     async with running_server(credentials) as url, client(url, ca=ca) as fs:
         with pytest.raises(NotTrusted, match=says):
             await fs.list_page("/")
+
+
+async def test_command_and_server_log_name_an_expired_certificate(tmp_path: Path, caplog) -> None:
+    ca = valid_certificate(tmp_path / "ca", "x").ca
+    files = issue_with_validity(tmp_path / "ca", tmp_path, "server", start_days=-2, end_days=-1)
+    async with running_server(frontend_credentials(FrontendTLS(cert=files.cert, key=files.key))) as url:
+        words = [sys.executable, "-m", "raftfs_cli", "ls", "/", "--endpoint", url, "--ca", ca]
+        command = await asyncio.create_subprocess_exec(*words, stderr=asyncio.subprocess.PIPE)
+        _, message = await command.communicate()
+    assert b"renew that certificate" in message
+    assert b"--ca" not in message
+    assert re.search(r"rejected a connection .* certificate expired on \d{4}-", caplog.text)
 
 
 async def test_error_explains_a_wrong_url_scheme(tmp_path: Path) -> None:
