@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 from raftfs import limits
 from raftfs.common import paths
-from raftfs.common.net.addresses import split_address
+from raftfs.common.net.addresses import is_ip_address, split_address
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.wording import human_bytes, plural
 from raftfs.compatibility.formats import Since
@@ -74,6 +74,16 @@ _MEMBER_DOWN: Final = ProblemTemplate(
     "warning",
     "member",
     "check its host, its service and its log; if its disk is lost, replace the member with `raftfs cluster replace`",
+)
+_NAMED_MEMBER_DOWN: Final = _MEMBER_DOWN._replace(
+    advice=f"{_MEMBER_DOWN.advice}. If it runs, its host name may resolve to a loopback address such as 127.0.1.1 "
+    "there: set client_listen and peer_listen"
+)
+_LISTENS_ON_LOOPBACK: Final = ProblemTemplate(
+    "warning",
+    "listen",
+    "set client_listen and peer_listen in its configuration, for example to 0.0.0.0 with the same ports, and restart "
+    "it; site.yml does that",
 )
 _WRONG_NODE: Final = ProblemTemplate(
     "critical", "member", "correct the addresses: each member's url must point to that member's own node"
@@ -599,6 +609,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
     findings = [
+        *_find_listen_problems(first, probes),  # first, because it causes the next ones
         *_find_reachability_problems(first, probes),
         *_find_leader_problems(probes),
         *_find_redundancy_problems(first),
@@ -654,7 +665,9 @@ def _find_reachability_problems(first: ClusterStatus, probes: list[MemberProbe])
                 if spare
                 else "; the cluster cannot tolerate another failure"
             )
-            yield _MEMBER_DOWN.make_problem(
+            is_named = not is_ip_address(urlsplit(view.url).hostname or "")
+            template = _NAMED_MEMBER_DOWN if is_named else _MEMBER_DOWN
+            yield template.make_problem(
                 view.id, f"does not respond at {view.url}: {view.error}; {_describe_peer_port(view)}{rest}"
             )
         elif view.report is not None and (view.report.id, view.status.cluster_id) != (view.id, first.cluster_id):
@@ -668,6 +681,14 @@ def _find_reachability_problems(first: ClusterStatus, probes: list[MemberProbe])
             f"no quorum: only {len(up)} of {len(voters)} voting members respond, so writes fail and only stale "
             "reads are served",
         )
+
+
+def _find_listen_problems(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+    reports = [first.node, *(probe.report for probe in probes)]
+    problems = {report.id: report.listen_problem for report in reports if report and report.listen_problem}
+    template = _LISTENS_ON_LOOPBACK if first.quorum else _LISTENS_ON_LOOPBACK._replace(severity="critical")
+    for member, problem in problems.items():
+        yield template.make_problem(member, problem)
 
 
 def _describe_peer_port(probe: MemberProbe) -> str:

@@ -902,6 +902,7 @@ class NodeReport(_Response):
       null if it never has.
     - ``permission_problem``: why the node could not read a chunk that it has not read or replaced since.
     - ``verifies_pages``: whether it verifies each page of its database when it reads it; null before release 0.4.0.
+    - ``listen_problem``: why other machines cannot reach the node at its advertised host name.
     """
 
     id: str
@@ -918,6 +919,7 @@ class NodeReport(_Response):
     rollback_ms: int | None = None
     permission_problem: str | None = None
     verifies_pages: bool | None = None
+    listen_problem: str | None = None
 
 
 class ClusterStatus(_Response):

@@ -100,10 +100,10 @@ class ClusterView:
         self._catch_up_index: int | None = None  # what the cluster had committed when this node last became ready
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
-        self.describe_permission_problem: Callable[[], str | None] = lambda: None
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
+        self.listen_problem: str | None = None
         self.permission_problem: Callable[[], str | None] = lambda: None
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
@@ -195,6 +195,7 @@ class ClusterView:
             rollback_ms=self._consensus.status().rollback_ms or None,
             permission_problem=self.permission_problem(),
             verifies_pages=self._reader.verifies_pages,
+            listen_problem=self.listen_problem,
         )
 
     def owns_slots(self, member: str) -> bool:
@@ -263,7 +264,7 @@ class ClusterView:
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
             headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
-            permission_problem=self.describe_permission_problem(),
+            permission_problem=self.permission_problem(),
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
