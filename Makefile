@@ -48,7 +48,7 @@ TOGETHER := $(MAKE) --no-print-directory --jobs --keep-going --output-sync=targe
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev lint docs package bench clean
+.PHONY: help run dev lint docs package constraints bench clean
 .PHONY: test test-changed test-cluster test-clients test-slice test-deep test-deploy test-kubernetes
 
 help:  ## list the targets
@@ -113,6 +113,10 @@ docs:  ## build the documentation into docs/_build/html
 package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debian that this machine has
 	@$(ENVIRONMENT) package
 	@$(BIN)/python scripts/debian.py
+
+constraints:  ## pin the newest versions of the dependencies for tests and deployments (needs .venv)
+	@$(BIN)/uv pip compile --quiet --upgrade --universal --python-version 3.11 --extra csi --no-annotate \
+		--custom-compile-command "make constraints" --output-file deploy/roles/raftfs/files/constraints.txt pyproject.toml
 
 # The benchmark has its own environment, so that `make bench PYTHON=...` leaves .venv alone.
 bench: export RAFTFS_VENV := .venv-bench

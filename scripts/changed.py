@@ -50,6 +50,7 @@ NEEDS = {
     "raftfs/fault_injection/*": "test-cluster searches nemesis planted power",
     "cli/kubernetes/*": "test-cluster kubernetes tests/cli",
     "cli/*": "test-cluster test-clients manual windows tests/cli tests/system/operations",
+    "deploy/roles/raftfs/files/constraints.txt": EVERYTHING,
     "deploy/helm/*": "test-cluster kubernetes",
     "deploy/containers/*": "test-cluster packages kubernetes",
     "deploy/debian/*": "test-cluster packages",

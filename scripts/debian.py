@@ -77,7 +77,7 @@ def _install_venv(home: Path, tree: Path) -> None:
     """Create the virtual environment, and remove all references to the build directory from it."""
     _run(PYTHON, "-m", "venv", "--without-pip", str(home))
     pip = [sys.executable, "-m", "pip", "-qq", "--disable-pip-version-check", "--python", str(home / "bin/python3")]
-    _run(*pip, "install", "--no-compile", str(ROOT))
+    _run(*pip, "install", "--no-compile", "--constraint", str(ROLE / "files/constraints.txt"), str(ROOT))
     for path in (home / "bin").iterdir():
         if path.name != "raftfs" and not path.name.startswith("python"):
             path.unlink()

@@ -4,8 +4,8 @@
 
 raftfs is installed in editable mode, together with each dependency GROUP of pyproject.toml; groups that are requested
 later are added. A virtual environment hard-codes its own path, so it breaks when the clone is moved. A stamp file
-records all inputs (path, interpreter, pyproject.toml), and the environment is recreated if they differ. The stamp is
-written last, so an interrupted installation is not mistaken for a complete one.
+records all inputs (path, interpreter, pyproject.toml, constraints), and the environment is recreated if they differ. It
+is written last, so an interrupted installation is not mistaken for a complete one.
 
 This script uses nothing newer than Python 3.6, so that an old ``python3`` reports a clear error, not a syntax error.
 """
@@ -22,6 +22,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 VENV_NAME = os.environ.get("RAFTFS_VENV", ".venv")
 VENV_PATH = os.path.join(ROOT, VENV_NAME)
 STAMP_PATH = os.path.join(VENV_PATH, "made-from")
+CONSTRAINTS = "deploy/roles/raftfs/files/constraints.txt"  # the versions that deployments install, too
 AXE_PACKAGE = "axe-core@4.14.1"  # used only by the accessibility tests of the dashboard
 AWS_CLI_PACKAGE = "awscli>=1.46,<2"  # its docutils requirement conflicts with Sphinx, but only its help uses it
 
@@ -66,9 +67,11 @@ def _check_interpreter():
 
 
 def _stamp_lines():
-    with open(os.path.join(ROOT, "pyproject.toml"), "rb") as file:
-        project = hashlib.sha256(file.read()).hexdigest()
-    return [VENV_PATH, os.path.realpath(sys.executable) + " " + sys.version.replace("\n", " "), project]
+    project = hashlib.sha256()
+    for name in ("pyproject.toml", CONSTRAINTS):
+        with open(os.path.join(ROOT, name), "rb") as file:
+            project.update(file.read())
+    return [VENV_PATH, os.path.realpath(sys.executable) + " " + sys.version.replace("\n", " "), project.hexdigest()]
 
 
 def _read_or_empty(path):
@@ -85,7 +88,7 @@ def _install(groups):
     python = os.path.join(VENV_PATH, "bin", "python")
     # --quiet twice shows only errors, not pip's warnings about package indexes and versions.
     pip = [python, "-m", "pip", "install", "--quiet", "--quiet", "--disable-pip-version-check"]
-    targets = ["--editable", ".", *groups]
+    targets = ["--constraint", CONSTRAINTS, "--editable", ".", *groups]
     uv = [python, "-m", "uv", "pip", "install", "--quiet", "--compile-bytecode", "--python", python]
     with open(os.devnull, "w") as devnull:
         if all(subprocess.call(one, cwd=ROOT, stderr=devnull) == 0 for one in ([*pip, "uv"], [*uv, *targets])):

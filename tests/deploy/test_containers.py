@@ -127,7 +127,8 @@ def test_image_copies_exactly_the_files_that_a_wheel_needs() -> None:
     assert all((ROOT / name).exists() for name in copied)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     wheel = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
-    assert copied == {"pyproject.toml", project["project"]["readme"], *project["project"]["license-files"], *wheel}
+    metadata = {"pyproject.toml", project["project"]["readme"], *project["project"]["license-files"]}
+    assert copied == {*metadata, *wheel, "deploy/roles/raftfs/files/constraints.txt"}
     included = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
     assert included == copied
 

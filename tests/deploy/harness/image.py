@@ -59,7 +59,9 @@ class ImageStage:
 def build_wheels(folder: Path) -> None:
     """Put the wheels into ``folder`` that pip needs in the steps of the Containerfile."""
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*pip, "wheel", "--use-pep517", "--wheel-dir", folder, f"{ROOT}[csi]", "hatchling"], check=True)
+    constraints = ROOT / "deploy/roles/raftfs/files/constraints.txt"
+    options = ["--use-pep517", "--constraint", constraints, "--wheel-dir", folder]
+    subprocess.run([*pip, "wheel", *options, f"{ROOT}[csi]", "hatchling"], check=True)
 
 
 def build(fleet: Fleet, wheels: Path) -> ImageStage:
