@@ -11,7 +11,8 @@ from raftfs.errors import InvalidRequest
 
 Moment: TypeAlias = datetime | str
 """A point in time: a datetime (in local time if it has no time zone), or a string such as ``2h``, ``1h30m``,
-``2 hours ago``, ``yesterday``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01 14:30``."""
+``2 hours ago``, ``yesterday``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01 14:30``. Any other string is the name
+of a snapshot."""
 
 TIME_EXAMPLES: Final = '1h30m, "2 hours ago", "yesterday 14:00", 14:30 or "2026-12-01 14:30"'
 
@@ -23,7 +24,7 @@ def to_past_datetime(moment: Moment, now: datetime) -> datetime:
     """Convert a moment to a timezone-aware datetime. ``now`` must be in the local time zone. Raises InvalidRequest for
     an invalid string or a time in the future."""
     found = _parse_time(moment, now) if isinstance(moment, str) else moment
-    if found is None:
+    if not isinstance(found, datetime):
         raise InvalidRequest(f"{moment!r} is not a valid time: use one such as {TIME_EXAMPLES}", outcome="not_applied")
     found = found.astimezone()  # a naive datetime is interpreted as local time
     if found > now:

@@ -6,7 +6,7 @@ import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, Literal, Unpack, overload
 
 from raftfs.client.api.file_objects.open_files import (
@@ -28,6 +28,7 @@ from raftfs.client.api.file_objects.open_options import (
 from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
+from raftfs.client.api.update_queue import Turn, UpdateQueues, inside_change
 from raftfs.client.api.writing import send_body, send_stream
 from raftfs.client.callbacks import call_for_result
 from raftfs.client.http import encoding
@@ -43,6 +44,7 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, error_for_path, translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
+from raftfs.client.options import check_duration
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import for_new_contents
@@ -68,9 +70,26 @@ from raftfs.models.validation import build_model
 
 _CONFLICT_DELAY_S_MIN: Final = 0.02  # after a conflict, ``update`` waits for a random part of a doubling delay
 _CONFLICT_DELAY_S_MAX: Final = 0.5
+_UPDATE_STALL_FRACTION: Final = 1 / 3  # of ``deadline_s``: how long an update waits for others that make no progress
+_PUBLIC_HINT: Final = "update keeps a file public; if that is not permitted, first call shares.set_public(path, False)"
 _PARENTS_HINT: Final = "pass parents=True to create it"
 _LIST_HINT: Final = "use list to see its contents"
 _NAME_HINT: Final = "include the file name in the target path"
+
+
+async def _wait_for_turn(turn: Turn, path: str, timeout: float | None) -> float | None:
+    """Return what is left of ``timeout``. Raises DeadlineExceeded."""
+    if timeout is None:
+        await turn.wait()
+        return None
+    ends_s = time.monotonic() + timeout
+    try:
+        async with asyncio.timeout(timeout):
+            await turn.wait()
+    except TimeoutError:
+        detail = f"the call timed out while it waited for this client's earlier updates of {path}"
+        raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path) from None
+    return max(round(ends_s - time.monotonic(), 3), _CONFLICT_DELAY_S_MIN)
 
 
 class FileOperationsMixin(ListingMixin):
@@ -92,8 +111,8 @@ class FileOperationsMixin(ListingMixin):
         - ``consistency``: "linearizable" (the result reflects every previously acknowledged write), "bounded" (it is at
           most ``max_staleness`` seconds old) or "stale" (any node responds from its local state).
         - ``revision``: read the file as it was at this revision.
-        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``; see
-          ``history.revision_at``.
+        - ``at``: read the file as it was at this time, such as ``"yesterday"`` or a ``datetime``, or in the snapshot
+          with this name; see ``history.revision_at``.
 
         Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
         DeadlineExceeded.
@@ -238,27 +257,41 @@ class FileOperationsMixin(ListingMixin):
     ) -> Entry:
         """Replace the bytes of a file with ``change(old_bytes)`` atomically, and return its entry. If another client
         changes the file in between, it is read again, so ``change`` may be called several times. With ``AsyncClient``,
-        it may be a coroutine function.
+        it may be a coroutine function. Concurrent updates of one path by the same client take turns.
 
-        The file keeps its content type and metadata. If ``change`` returns the same bytes, nothing is written.
+        The file keeps its content type and metadata, and a public file stays public. A retention or legal hold stays
+        with the old version. If ``change`` returns the same bytes, nothing is written.
 
         - ``default``: the bytes to pass to ``change`` if the file does not exist, which is then created.
-        - ``timeout``: limits each request, and the time for which conflicts are retried.
+        - ``timeout``: limits each request, and the time for which the call waits for its turn and retries conflicts.
 
-        Raises NotFound (without ``default``), DeadlineExceeded if every attempt had a conflict, and the errors of
-        ``change``, ``read`` and ``write``. An attempt that raises UnknownOutcome is never repeated.
+        Raises NotFound (without ``default``), DeadlineExceeded if that time has passed, and the errors of ``change``,
+        ``read`` and ``write``. An attempt that raises UnknownOutcome is never repeated.
         """
+        normal = paths.normalize(path)
         patience_s = self.options.deadline_s if timeout is None else timeout
-        started_s = time.monotonic()
+        check_duration("timeout", patience_s)
+        ends_s = time.monotonic() + patience_s
         delay_s = _CONFLICT_DELAY_S_MIN
-        while (entry := await self._try_update(path, change, default, parents, lease, timeout)) is None:
-            remaining_s = started_s + patience_s - time.monotonic()
-            if remaining_s <= 0:
-                detail = f"other writers changed {paths.normalize(path)} during every attempt for {patience_s:g} s"
-                raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path)
-            await asyncio.sleep(min(random.uniform(0, delay_s), remaining_s))
-            delay_s = min(2 * delay_s, _CONFLICT_DELAY_S_MAX)
-        return entry
+        with self._update_queues.turn_at(normal) as turn:
+            read_timeout = await _wait_for_turn(turn, normal, timeout)
+            if timeout is None:  # a long queue is no failure, as long as it advances
+                ends_s = time.monotonic() + patience_s
+            while True:
+                entry = await self._try_update(path, change, default, parents, lease, read_timeout, timeout)
+                if entry is not None:
+                    return entry
+                await asyncio.sleep(min(random.uniform(0, delay_s), ends_s - time.monotonic()))
+                delay_s = min(2 * delay_s, _CONFLICT_DELAY_S_MAX)
+                remaining_s = ends_s - time.monotonic()
+                if remaining_s <= 0:
+                    detail = f"other writers changed {normal} during every attempt for {patience_s:g} s"
+                    raise error_for_path(DeadlineExceeded(detail, outcome="not_applied"), path)
+                await _wait_for_turn(turn, normal, None if timeout is None else remaining_s)  # it may have lost it
+
+    @cached_property
+    def _update_queues(self) -> UpdateQueues:
+        return UpdateQueues(self.options.deadline_s * _UPDATE_STALL_FRACTION)
 
     async def _try_update(
         self,
@@ -267,18 +300,23 @@ class FileOperationsMixin(ListingMixin):
         default: bytes | None,
         parents: bool,
         lease: HeldLease | None,
-        timeout: float | None,
+        read_timeout: float | None,
+        write_timeout: float | None,
     ) -> Entry | None:
         """Return None if nothing was written because of a conflict."""
-        write = partial(self.write, parents=parents, lease=lease, timeout=timeout)
+        write = partial(self.write, parents=parents, lease=lease, timeout=write_timeout)
         try:
-            old, entry = await self.read_with_stat(path, timeout=timeout)
+            old, entry = await self.read_with_stat(path, timeout=read_timeout)
+        except DeadlineExceeded as error:
+            error.outcome = "not_applied"
+            raise
         except NotFound:
             if default is None:
                 raise
             old = default
             entry = None
-        new = await call_for_result(change, old)
+        with inside_change():
+            new = await call_for_result(change, old)
         if not isinstance(new, bytes | bytearray | memoryview):
             raise TypeError(f"change must return the new contents as bytes, not {type(new).__name__}")
         if entry is not None and new == old:
@@ -287,7 +325,11 @@ class FileOperationsMixin(ListingMixin):
             if entry is None:
                 return await write(path, new, if_absent=True)
             metadata = for_new_contents(entry.metadata)  # without the checksums and the mtime of the old bytes
-            return await write(path, new, if_match=entry.revision, content_type=entry.content_type, metadata=metadata)
+            write = partial(write, content_type=entry.content_type, metadata=metadata)
+            if not entry.public:  # a subclass's ``write`` may predate that argument
+                return await write(path, new, if_match=entry.revision)
+            with adding_hints_to_errors(forbidden=_PUBLIC_HINT):
+                return await write(path, new, if_match=entry.revision, public=True)
         except (PreconditionFailed, AlreadyExists, NotFound) as error:
             lacks_parent = entry is None and isinstance(error, NotFound)
             if lacks_parent or isinstance(error, LeaseLost) or error.outcome != "not_applied":

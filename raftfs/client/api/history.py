@@ -9,20 +9,24 @@ from functools import partial
 
 from raftfs import limits
 from raftfs.client.api import legacy
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_page_request
 from raftfs.client.api.namespace import C, Namespace, advising_upgrade, call
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.time_parsing import Moment, to_past_datetime
+from raftfs.client.time_parsing import TIME_EXAMPLES, Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
+    Forbidden,
+    InvalidRequest,
     NoSuchRoute,
     ObjectLocked,
     Pruned,
     RaftfsError,
+    Unauthorized,
     UpgradeUnfinished,
 )
 from raftfs.models import (
@@ -30,6 +34,7 @@ from raftfs.models import (
     ForgetRequest,
     Forgotten,
     Removal,
+    SnapshotList,
     Version,
     VersionList,
     VersionTagsRequest,
@@ -145,7 +150,7 @@ class History(Namespace[C]):
         """Return a page of the changes that a token or person has made, newest first. Requires ``admin:/``.
 
         - ``author``: a token's name, or the ``id`` of any ``Author``. A person can also be given as ``PROVIDER:SUB``.
-        - ``since``, ``until``: revisions, or times as for ``revision_at``. The default for ``until`` is now.
+        - ``since``, ``until``: revisions, or times or snapshots as for ``revision_at``. By default, ``until`` is now.
 
         To get the following page, pass a page's ``next`` as ``until``, and its ``since`` as ``since``. A page can be
         empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``,
@@ -196,11 +201,22 @@ class History(Namespace[C]):
     @call(was="revision_at")
     async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
         """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
-        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
+        such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``. Any other string
+        is the name of a snapshot. This is how every method interprets ``at``.
 
-        Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
-        longer reaches back that far.
+        Raises InvalidRequest if the string is neither a time nor a snapshot's name, or the time is in the future, and
+        Pruned if the history no longer reaches back that far.
         """
+        if isinstance(moment, str) and may_be_snapshot_name(moment):
+            revision = await find_snapshot_revision(self._client, moment, timeout)
+            if revision is not None and parses_as_time(moment):
+                raise InvalidRequest(
+                    f"{moment!r} is both a time and the name of a snapshot: pass '{moment} ago' for the time, or "
+                    f"revision {revision} for the snapshot",
+                    outcome="not_applied",
+                )
+            if revision is not None:
+                return revision
         time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
         query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
         request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
@@ -230,6 +246,28 @@ class History(Namespace[C]):
 
     async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
         return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)
+
+
+async def find_snapshot_revision(client: BaseClientMixin, at: str, timeout: float | None) -> StoreRevision | None:
+    """Return the revision of the snapshot named ``at``, or else None if that is a time. Raises InvalidRequest."""
+    is_time = parses_as_time(at)
+    try:
+        found = await client._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)
+    except (Forbidden, Unauthorized) as error:  # a client that may not list snapshots cannot use their names
+        if is_time:
+            return None
+        error.way_out = f"{at!r} is not a time, so it was taken for the name of a snapshot"
+        raise
+    for snapshot in found.snapshots:
+        if snapshot.name == at:
+            return snapshot.revision
+    if is_time:
+        return None
+    # Not SnapshotNotFound, which is a FileNotFoundError: callers would take it for a missing file.
+    raise InvalidRequest(
+        f"{at!r} is neither a time nor the name of a snapshot: use a time such as {TIME_EXAMPLES}",
+        outcome="not_applied",
+    )
 
 
 def _identify(change: UndoneChange) -> tuple[str, ...]:

@@ -70,7 +70,7 @@ class Trash(Namespace[C]):
 
         - ``target``: the path to restore to. The default is the original path.
         - ``revision``: restore ``path`` as it was at this revision. The default is its most recent version.
-        - ``at``: restore ``path`` as it was at this time, as for ``read``.
+        - ``at``: restore ``path`` as it was at this time or in this snapshot, as for ``read``.
         - ``replace``: replace an existing ``target``.
         - ``parents``: create missing parent directories of ``target``.
 

@@ -18,6 +18,7 @@ from raftfs.client.api.file_objects.open_options import OpenOptions, ReadOptions
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.transactions import Transaction
+from raftfs.client.api.update_queue import allowing_nested_updates
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
@@ -170,7 +171,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     isfile = blocking_method(AsyncClient.isfile)
     read_text = blocking_method(AsyncClient.read_text)
     read_with_stat = blocking_method(AsyncClient.read_with_stat)
-    update = blocking_method(AsyncClient.update)
+    update = allowing_nested_updates(blocking_method(AsyncClient.update))
     write = blocking_method(AsyncClient.write)
     write_text = blocking_method(AsyncClient.write_text)
     append = blocking_method(AsyncClient.append)

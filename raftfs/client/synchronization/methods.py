@@ -206,7 +206,7 @@ class Snapshots(SnapshotCatalog[C]):
     async def restore(
         self, path: StorePath, *, revision: StoreRevision | None = None, at: Moment | None = None, dry_run: bool = False
     ) -> RestoreSummary:
-        """Roll a directory back to ``revision`` (such as that of a snapshot) or to the time ``at``: restore the files
+        """Roll a directory back to ``revision``, or to ``at``, which is a time or a snapshot's name: restore the files
         that were changed or deleted since, and remove those that were added. No file contents are transferred.
 
         The restore is not atomic. After an error, call it again to resume. With ``admin:/``, it first creates a
