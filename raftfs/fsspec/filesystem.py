@@ -8,12 +8,12 @@ import dataclasses
 import os
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from functools import partial
 from glob import has_magic
 from pathlib import Path
-from typing import IO, Any, Final, Literal
+from typing import IO, Any, Final, Literal, Self
 
 from fsspec.asyn import AsyncFileSystem, get_loop, sync, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
@@ -23,10 +23,11 @@ from fsspec.spec import make_instance
 from fsspec.utils import stringify_path, tokenize
 
 from raftfs import limits
-from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress
+from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Transaction
 from raftfs.client import environment as variables
 from raftfs.client.api.file_objects.open_files import parse_mode
-from raftfs.client.api.history import History
+from raftfs.client.api.history import History, find_snapshot_revision
+from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
@@ -35,7 +36,7 @@ from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
 from raftfs.client.threads import run_in_thread
-from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
+from raftfs.client.time_parsing import Moment, may_be_snapshot_name, to_past_datetime
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings, windows_paths
 from raftfs.common.revisions import StoreRevision
@@ -50,7 +51,7 @@ from raftfs.errors import (
     NotFound,
     RangeNotSatisfiable,
 )
-from raftfs.fsspec import urls
+from raftfs.fsspec import call_options, replacement, urls
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
@@ -93,7 +94,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     ``at`` (a time or the name of a snapshot) or ``revision`` gives a read-only view of a past state of the store. A
     string that parses as a time is a time. Methods that read, such as ``open``, ``cat_file`` and ``ls``, also accept
-    these two options for a single call.
+    these two options for a single call. Methods that write accept the options of the client's methods, such as
+    ``lease`` and ``if_match``. An unsupported option raises TypeError.
 
     Nothing is cached. Writes create missing parent directories. ``mv`` and ``rm`` move or delete a whole directory
     atomically. ``client`` is the underlying ``AsyncClient``. Exceptions are those of ``raftfs.errors``.
@@ -104,6 +106,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     _extra_tokenize_attributes = ("_environment",)
     _environment = _EnvironmentValuesDescriptor()
     _pid: int
+    _view_read_options: Mapping[str, Any] = {}  # these two are only set in a ``_view``
+    _view_lease: HeldLease | None = None
 
     def __init__(
         self,
@@ -192,9 +196,32 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._require_writable()
         running = RaftfsTransaction.current(self)
         if running is not None:
-            getattr(running.changes, call)(*arguments, **options)
+            getattr(running.changes, call)(*arguments, **running.take_options(options))
         else:
             await getattr(self.client, call)(*arguments, **options)
+
+    # Options
+
+    async def _read_options(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the client's arguments for a read with these options. They have ``revision`` instead of ``at``."""
+        selected = {**self._view_read_options, **call_options.select(options, call_options.READ)}
+        selected["revision"] = await self.find_revision(selected.get("revision"), selected.pop("at", None))
+        return selected
+
+    def _view(self) -> Self:
+        """Return a copy for a single call. fsspec's bulk methods pass their options on for each file, but not when they
+        look up paths or create directories, so the copy carries them. Only its coroutines may be used."""
+        view = object.__new__(type(self))
+        vars(view).update(vars(self))
+        return view
+
+    async def _view_for_reading(self, options: dict[str, Any]) -> Self:
+        """Move the read options from ``options`` to a view."""
+        view = self._view()
+        view._view_read_options = await self._read_options(options)
+        for name in call_options.READ:
+            options.pop(name, None)
+        return view
 
     # Point-in-time reads
 
@@ -214,19 +241,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return self._revision
 
     async def _revision_of_time_or_snapshot(self, at: Moment, now: datetime) -> StoreRevision:
-        is_time = isinstance(at, datetime) or parses_as_time(at)
+        """Unlike the client, prefer a snapshot that is named like a duration, as every release has."""
         if isinstance(at, str) and may_be_snapshot_name(at):
-            try:
-                for snapshot in await self.client.snapshots.list():
-                    if snapshot.name == at:
-                        return snapshot.revision
-            except Forbidden:  # a client that may not list snapshots cannot use their names
-                if not is_time:
-                    raise
-        if is_time:
-            return await History(self.client).revision_at(to_past_datetime(at, now))
-        # Not SnapshotNotFound, which is a FileNotFoundError: fsspec and its users would report an empty directory.
-        raise InvalidRequest(f"at={at!r} is neither a time nor the name of a snapshot", outcome="not_applied")
+            revision = await find_snapshot_revision(self.client, at, None)
+            if revision is not None:
+                return revision
+        return await History(self.client).revision_at(to_past_datetime(at, now))
 
     def _require_writable(self) -> None:
         if self._point_in_time is not None:
@@ -251,20 +271,22 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     # Metadata and listings
 
     async def _info(
-        self, path: str, revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
+        self, path: str, revision: StoreRevision | None = None, at: Moment | None = None, **options: Any
     ) -> dict[str, Any]:
-        revision = await self.find_revision(revision, at)
+        read = await self._read_options(options | {"revision": revision, "at": at})
         with _invalid_path_as_not_found():
-            return _entry_to_info(await self.client.stat(self._strip_protocol(path), revision=revision))
+            return _entry_to_info(await self.client.stat(self._strip_protocol(path), **read))
 
     async def _exists(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) is not None
 
-    async def _isfile(self, path: str) -> bool:
-        return await self._entry_type_or_none(path) == "file"
+    lexists = sync_wrapper(_exists)  # fsspec's version drops the options
 
-    async def _isdir(self, path: str) -> bool:
-        return await self._entry_type_or_none(path) == "directory"
+    async def _isfile(self, path: str, **options: Any) -> bool:
+        return await self._entry_type_or_none(path, **options) == "file"
+
+    async def _isdir(self, path: str, **options: Any) -> bool:
+        return await self._entry_type_or_none(path, **options) == "directory"
 
     async def _entry_type_or_none(self, path: str, **options: Any) -> str | None:
         """Return the type of an entry, or None if it does not exist. Unlike fsspec, raise if no server responds."""
@@ -275,28 +297,35 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return found
 
     async def _ls(
-        self, path: str, detail: bool = True, revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
+        self,
+        path: str,
+        detail: bool = True,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        **options: Any,
     ) -> list[Any]:
-        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
+        path = self._strip_protocol(path)
+        read = await self._read_options(options | {"revision": revision, "at": at})
         try:
             with _invalid_path_as_not_found():
-                found = [_entry_to_info(entry) async for entry in self.client.list(path, revision=revision)]
+                found = [_entry_to_info(entry) async for entry in self.client.list(path, **read)]
         except NotADirectory:
-            found = [await self._info(path, revision=revision)]
+            found = [await self._info(path, **read)]
         return found if detail else [info["name"] for info in found]
 
     async def _walk(
         self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit",
-        revision: StoreRevision | None = None, detail: bool = False, at: Moment | None = None, **_: Any,
+        revision: StoreRevision | None = None, detail: bool = False, at: Moment | None = None, **options: Any,
     ) -> AsyncIterator[Any]:  # fmt: skip
         """Walk the tree at one revision. Unlike in fsspec, only "not found" errors may be suppressed."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
-        if (revision := await self.find_revision(revision, at)) is None:
-            revision = await self.client.revision()
+        read = await self._read_options(options | {"revision": revision, "at": at})
+        if read["revision"] is None:
+            read["revision"] = (await self.client.list_page(paths.ROOT, limit=1, **read)).revision
         path, found = self._strip_protocol(path), []
         try:
-            found = await self._ls(path, revision=revision)
+            found = await self._ls(path, **read)
         except OSError as error:
             if callable(on_error):
                 on_error(error)
@@ -314,7 +343,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             below = None if maxdepth is None else maxdepth - 1
             for name in step[1]:  # the caller may have removed names from this list
                 inner = f"{path.rstrip('/')}/{name}"
-                async for deeper in self._walk(inner, below, topdown, on_error, revision, detail):
+                async for deeper in self._walk(inner, below, topdown, on_error, detail=detail, **read):
                     yield deeper
         if not topdown:
             yield step
@@ -330,16 +359,18 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     async def _find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, prefix: str = "",
-        revision: StoreRevision | None = None, matching: str | None = None, at: Moment | None = None, **_: Any,
+        revision: StoreRevision | None = None, matching: str | None = None, at: Moment | None = None,
+        on_error: Any = "omit", **options: Any,
     ) -> dict[str, Any] | list[str]:  # fmt: skip
         """Find entries as fsspec does, but at one revision and with few requests, regardless of the number of
         directories. Entries whose full paths do not match the pattern ``matching`` may be omitted."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
-        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
+        path = self._strip_protocol(path)
+        read = await self._read_options(options | {"revision": revision, "at": at})
         found: dict[str, Any] = {}
         try:
-            top = await self._info(path, revision=revision)
+            top = await self._info(path, **read)
             if top["type"] == "file" or withdirs:
                 found[path] = top
             if top["type"] == "directory":
@@ -347,11 +378,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 if matching is not None and len(matching.encode()) <= limits.GLOB_BYTES_MAX:
                     globs = [matching.removeprefix(path.rstrip("/") + "/")]
                 start = path.rstrip("/") + "/" + prefix
-                async for entry in self._iter_matching(path, globs, revision):
+                async for entry in self._iter_matching(path, globs, read):
                     if (withdirs or entry.type == "file") and entry.path.startswith(start):
                         found[entry.path] = _entry_to_info(entry)
-        except _NOT_FOUND_ERRORS:
-            pass
+        except _NOT_FOUND_ERRORS as error:
+            if callable(on_error):
+                on_error(error)
+            elif on_error == "raise":
+                raise
         return {name: found[name] for name in sorted(found)} if detail else sorted(found)
 
     async def _du(self, path: str, total: bool = True, maxdepth: int | None = None, **options: Any) -> Any:
@@ -360,47 +394,65 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return sum(sizes.values()) if total else sizes
 
     async def _iter_matching(
-        self, path: str, globs: Iterable[str | None], revision: StoreRevision | None
+        self, path: str, globs: Iterable[str | None], read: dict[str, Any]
     ) -> AsyncIterator[Entry]:
         """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
         for glob in globs:
-            async for page in iter_pages(self.client, path, recursive=True, glob=glob, revision=revision):
+            async for page in iter_pages(self.client, path, recursive=True, glob=glob, **read):
                 for entry in page.entries:
                     yield entry
-                revision = page.revision
+                read = read | {"revision": page.revision}
 
     # Reading
 
+    async def _cat(
+        self, path: Any, recursive: bool = False, on_error: str = "raise", batch_size: int | None = None, **options: Any
+    ) -> Any:
+        view = await self._view_for_reading(options)
+        return await super(RaftfsFileSystem, view)._cat(path, recursive, on_error, batch_size, **options)
+
+    async def _get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> Any:
+        view = await self._view_for_reading(options)
+        return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
+
     async def _cat_file(
         self, path: str, start: int | None = None, end: int | None = None, revision: StoreRevision | None = None,
-        at: Moment | None = None, **_: Any,
+        at: Moment | None = None, **options: Any,
     ) -> bytes:  # fmt: skip
         """Return the bytes of a file. ``start`` and ``end`` are as in a slice: negative ones count from the end."""
-        path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
+        path = self._strip_protocol(path)
+        read = await self._read_options(options | {"revision": revision, "at": at})
         if (start or 0) < 0 or (end or 0) < 0:
-            async with await self.client.open_reader(path, revision=revision) as reader:
+            async with self.client.open(path, "rb", **read) as reader:
                 first, stop, _step = slice(start, end).indices(reader.size)
                 await reader.seek(first)
                 return await reader.read(max(0, stop - first))
         first = start or 0
         try:
-            return await self.client.read(
-                path, start=first, stop=None if end is None else max(first, end), revision=revision
-            )
+            return await self.client.read(path, start=first, stop=None if end is None else max(first, end), **read)
         except RangeNotSatisfiable:  # as with a slice, a range past the end is empty
             return b""
 
     async def _get_file(
         self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK,
-        revision: StoreRevision | None = None, at: Moment | None = None, **_: Any,
+        revision: StoreRevision | None = None, at: Moment | None = None, **options: Any,
     ) -> None:  # fmt: skip
-        path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
+        path = self._strip_protocol(rpath)
+        read = await self._read_options(options | {"revision": revision, "at": at})
         if isinstance(lpath, (str, os.PathLike)):
             remote_spellings.require_local_destination(lpath)
             _check_names_from_store(path, os.fspath(lpath))
             await run_in_thread(_make_local_directory, Path(os.path.abspath(lpath)).parent, {})
         try:
-            await self.client.get(path, lpath, revision=revision, progress=_adapt_progress_callback(callback))
+            await self.client.get(path, lpath, progress=_adapt_progress_callback(callback), **read)
         except IsADirectory:
             if not isinstance(lpath, (str, os.PathLike)):
                 raise
@@ -422,7 +474,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 restricted[self._strip_protocol(path)] = metadata
         running = RaftfsTransaction.current(self)
         if running is None:
-            await create_directories(self.client, restricted)
+            await create_directories(self.client, restricted, self._view_lease)
             return
         for path, metadata in restricted.items():
             if not await self._exists(path):
@@ -430,11 +482,33 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 running.changes.set_metadata(path, metadata)
 
     async def _pipe_file(
-        self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **_: Any
+        self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **options: Any
     ) -> None:
-        await self._apply_or_add_to_transaction(
-            "write", self._strip_protocol(path), value, parents=True, if_absent=mode == "create"
-        )
+        selected = call_options.select_for_write(mode, options, call_options.WRITE)
+        await self._apply_or_add_to_transaction("write", self._strip_protocol(path), value, **selected)
+
+    async def _put(
+        self,
+        lpath: Any,
+        rpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        batch_size: int | None = None,
+        maxdepth: int | None = None,
+        mode: Literal["overwrite", "create"] = "overwrite",
+        **options: Any,
+    ) -> Any:
+        """Check the options before any directory is created, and create the directories under the lease too."""
+        selected = call_options.select_for_write(mode, options, call_options.PUT)
+        running = RaftfsTransaction.current(self)
+        if running is None:
+            fs = self._view()
+            fs._view_lease = selected.get("lease")
+        else:
+            fs = self
+            selected = running.take_options(selected)
+        put = super(RaftfsFileSystem, fs)._put
+        return await put(lpath, rpath, recursive, callback, batch_size, maxdepth, **selected)
 
     async def _put_file(
         self,
@@ -442,31 +516,53 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         rpath: str,
         mode: Literal["overwrite", "create"] = "overwrite",
         callback: Callback = DEFAULT_CALLBACK,
-        **_: Any,
+        **options: Any,
     ) -> None:
+        selected = call_options.select_for_write(mode, options, call_options.PUT)
         if os.path.isdir(lpath):
-            await self._makedirs(rpath, exist_ok=True)
+            await self._makedirs(rpath, exist_ok=True, lease=selected.get("lease"))
             return
-        target = self._strip_protocol(rpath)
-        options = {} if self._intrans else {"progress": _adapt_progress_callback(callback)}
-        await self._apply_or_add_to_transaction(
-            "put", lpath, target, parents=True, if_absent=mode == "create", **options
-        )
+        if not self._intrans:
+            selected["progress"] = _adapt_progress_callback(callback)
+        await self._apply_or_add_to_transaction("put", lpath, self._strip_protocol(rpath), **selected)
 
-    async def _mkdir(self, path: str, create_parents: bool = True, **_: Any) -> None:
-        await self._apply_or_add_to_transaction("mkdir", self._strip_protocol(path), parents=create_parents)
-
-    async def _makedirs(self, path: str, exist_ok: bool = False) -> None:
+    async def _mkdir(
+        self, path: str, create_parents: bool = True, *, exist_ok: bool = False, mode: int = 0o777, **options: Any
+    ) -> None:
+        """Create a directory. A restrictive ``mode`` is stored, as for an uploaded one."""
+        selected = call_options.select(options, call_options.CHANGE)
         path = self._strip_protocol(path)
-        if path != paths.ROOT or not exist_ok:
-            await self._apply_or_add_to_transaction("mkdir", path, parents=True, exist_ok=exist_ok)
+        metadata = modes.metadata_for_directory(mode)
+        if not metadata or (exist_ok and await self._will_be_directory(path)):
+            await self._apply_or_add_to_transaction(
+                "mkdir", path, parents=create_parents, exist_ok=exist_ok, **selected
+            )
+            return
+        self._require_writable()
+        running = RaftfsTransaction.current(self)
+        if running is None:
+            changes = Transaction()
+        else:
+            running.take_options(selected)
+            changes = running.changes
+        changes.mkdir(path, parents=create_parents, exist_ok=exist_ok)
+        changes.set_metadata(path, metadata)
+        if running is None:
+            await self.client.commit(changes, **selected)
 
-    async def _rmdir(self, path: str) -> None:
-        await self._apply_or_add_to_transaction("rmdir", self._strip_protocol(path))
+    async def _makedirs(self, path: str, exist_ok: bool = False, **options: Any) -> None:
+        options.setdefault("lease", self._view_lease)
+        if self._strip_protocol(path) != paths.ROOT or not exist_ok:
+            await self._mkdir(path, exist_ok=exist_ok, **options)
 
-    async def _rm_file(self, path: str, **_: Any) -> None:
+    async def _rmdir(self, path: str, **options: Any) -> None:
+        selected = call_options.select(options, call_options.CHANGE)
+        await self._apply_or_add_to_transaction("rmdir", self._strip_protocol(path), **selected)
+
+    async def _rm_file(self, path: str, **options: Any) -> None:
+        selected = call_options.select(options, call_options.REMOVE)
         _reject_empty_components(path)
-        await self._apply_or_add_to_transaction("remove", self._strip_protocol(path))
+        await self._apply_or_add_to_transaction("remove", self._strip_protocol(path), **selected)
 
     async def _rm(
         self,
@@ -474,16 +570,22 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         recursive: bool = False,
         batch_size: int | None = None,
         maxdepth: int | None = None,
-        **_: Any,
+        **options: Any,
     ) -> None:
         """Remove each path atomically, including its contents. With ``maxdepth``, remove entries one at a time."""
         self._require_writable()
         _reject_empty_components(path)
-        found = await self._expand_path(path, recursive=recursive and maxdepth is not None, maxdepth=maxdepth)
+        selected = call_options.select(options, call_options.REMOVE if maxdepth is None else call_options.CHANGE)
+        try:
+            found = await self._expand_path(path, recursive=recursive and maxdepth is not None, maxdepth=maxdepth)
+        except FileNotFoundError:
+            if selected.get("missing_ok"):
+                return
+            raise
         if maxdepth is None:
 
             async def remove(one: str) -> None:
-                await self._apply_or_add_to_transaction("remove", one, recursive=recursive)
+                await self._apply_or_add_to_transaction("remove", one, recursive=recursive, **selected)
 
             await for_each(
                 _outermost_paths(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
@@ -495,49 +597,85 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             )
         for one in reversed(found):
             try:
-                await self.client.remove(one)
+                await self.client.remove(one, **selected)
             except IsADirectory:
                 with contextlib.suppress(DirectoryNotEmpty):
-                    await self.client.rmdir(one)
+                    await self.client.rmdir(one, **selected)
 
-    async def _cp_file(self, path1: str, path2: str, **_: Any) -> None:
-        source, target = self._strip_protocol(path1), self._strip_protocol(path2)
-        if await self._isdir(source):
-            await self._makedirs(target, exist_ok=True)
+    async def _cp_file(self, path1: str, path2: str, **options: Any) -> None:
+        selected = call_options.select(options, call_options.COPY)
+        source = self._strip_protocol(path1)
+        target = self._strip_protocol(path2)
+        if not await self._isdir(source):
+            await self._replace("copy", source, target, **selected)
+        elif "if_match" in selected:
+            raise ValueError(f"if_match needs a file, because a directory such as {source} is copied entry by entry")
         else:
-            await self._apply_or_add_to_transaction("copy", source, target, replace=True, parents=True)
+            await self._makedirs(target, exist_ok=True, lease=selected.get("lease"))
 
-    async def _mv(self, path1: str | list[str], path2: str | list[str], **_: Any) -> None:
-        """Move each file or directory atomically, replacing its target. If ``path2`` is a directory, move into it."""
+    async def _mv(
+        self, path1: Any, path2: Any, recursive: bool | None = None, maxdepth: int | None = None, **options: Any
+    ) -> None:
+        """Move each file or directory atomically, even without ``recursive``, as on a local disk. If ``path2`` is a
+        directory, move into it. A file replaces a file, but a directory that has entries is never replaced."""
+        selected = call_options.select(options, call_options.MOVE)
         _reject_empty_components(path1)
-        if isinstance(path1, str) and isinstance(path2, str) and await self.is_literal_path(path1):
-            await self._rename(path1, path2)
-        elif isinstance(path1, list) and isinstance(path2, list):
-            for source, target in zip(path1, path2, strict=True):
-                await self._rename(source, target)
+        path1 = stringify_path(path1)
+        path2 = stringify_path(path2)
+        if not isinstance(path2, str):
+            sources = await self._expand_path(path1) if isinstance(path1, str) else path1
+            moves = list(zip(sources, map(stringify_path, path2), strict=True))
+        elif isinstance(path1, str) and await self.is_literal_path(path1):
+            moves = [(path1, path2)]
         else:
-            for source in await self._expand_path(path1):
-                await self._rename(source, f"{path2}/")
+            moves = [(source, f"{path2}/") for source in await self._expand_path(path1)]
+        if maxdepth is not None:
+            for source, _ in moves:
+                if await self._will_be_directory(self._strip_protocol(source)):
+                    raise ValueError(f"mv moves all of {source}, so it cannot apply maxdepth: use copy and rm")
+        for source, target in moves:
+            await self._rename(source, target, **selected)
 
-    async def _rename(self, path1: str, path2: str) -> None:
-        source, target = self._strip_protocol(path1), self._strip_protocol(path2)
+    async def _mv_file(self, path1: str, path2: str, **options: Any) -> None:
+        """fsspec's version copies and removes, which deletes a file that is moved to its own path."""
+        selected = call_options.select(options, call_options.MOVE)
+        await self._replace("rename", self._strip_protocol(path1), self._strip_protocol(path2), **selected)
+
+    async def _rename(self, path1: str, path2: str, **options: Any) -> None:
+        source = self._strip_protocol(path1)
+        target = self._strip_protocol(path2)
         if source == target:
             return
-        if path2.endswith("/") or await self._isdir(target):
+        if path2.endswith("/") or await self._will_be_directory(target):
             target = paths.join(target, paths.split(source)[1])
-        await self._apply_or_add_to_transaction("rename", source, target, replace=True, parents=True)
+        await self._replace("rename", source, target, **options)
+
+    async def _will_be_directory(self, path: str) -> bool:
+        """Like ``_isdir``, but after the pending changes of the current transaction."""
+        running = RaftfsTransaction.current(self)
+        if running is None:
+            return await self._isdir(path)
+        return (await replacement.find_pending(self.client, running.changes, path)).type == "directory"
+
+    async def _replace(self, call: replacement.Call, source: str, target: str, **options: Any) -> None:
+        self._require_writable()
+        running = RaftfsTransaction.current(self)
+        if running is None:
+            await replacement.apply(self.client, call, source, target, **options)
+        else:
+            await replacement.add(self.client, running.changes, call, source, target, **running.take_options(options))
 
     mv = sync_wrapper(_mv)
     rmdir = sync_wrapper(_rmdir)
 
-    def touch(self, path: str, truncate: bool = True, **_: Any) -> None:
+    def touch(self, path: str, truncate: bool = True, **options: Any) -> None:
         """Create an empty file, or empty an existing one. With ``truncate=False``, an existing file raises
         NotImplementedError, as the store cannot change its modification time without changing the file."""
         if not truncate and self.exists(path):
             raise NotImplementedError(
                 f"{path} already exists, and its modification time cannot be updated without changing the file"
             )
-        self.pipe_file(path, b"", mode="overwrite" if truncate else "create")
+        self.pipe_file(path, b"", mode="overwrite" if truncate else "create", **options)
 
     # Open files
 

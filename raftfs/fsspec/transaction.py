@@ -9,15 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import warnings
+from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import Final, Self
+from typing import Any, Final, Self
 
 from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
 from raftfs.client.api.file_objects.open_files import ModeLetter
+from raftfs.client.api.leases import HeldLease
+from raftfs.client.http.encoding import condition_headers
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
+from raftfs.fsspec import call_options
 from raftfs.limits import INLINE_BYTES_MAX
 from raftfs.models import Entry
 
@@ -38,6 +42,7 @@ class RaftfsTransaction:
     def _clear(self) -> None:
         self._has_failed = False  # one of the nested blocks raised an exception
         self.changes = Transaction()
+        self._lease: HeldLease | None = None
         self.files: list[object] = []  # fsspec adds each file that is opened for writing
         self.written_files: list[TransactionFile] = []  # the data of these files
 
@@ -45,6 +50,28 @@ class RaftfsTransaction:
     def current(fs: AsyncFileSystem) -> RaftfsTransaction | None:
         """Return the current thread's or task's transaction on this filesystem, or None."""
         return next((one for one in _active_transactions.get() if one.fs is fs), None)
+
+    def take_options(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """Make the commit depend on the ``lease`` in the options of a change, and return the others. Raises ValueError
+        for an option that a transaction cannot apply."""
+        selected = call_options.for_transaction(options)
+        lease = selected.pop("lease", None)
+        if lease is not None:
+            claim = condition_headers(None, lease=lease)
+            if self._lease is not None and condition_headers(None, lease=self._lease) != claim:
+                raise ValueError(f"a transaction can depend on only one lease, and this one has {self._lease.name}")
+            self._lease = lease
+        return selected
+
+    def _depends_only_on_absence(self) -> bool:
+        """Return True if a failed condition means that a file exists, which is a FileExistsError."""
+        conditions = {
+            name
+            for operation in self.changes.operations
+            for name in ("if_absent", "if_match", "offset")
+            if (value := getattr(operation, name, None)) is not None and value is not False
+        }
+        return conditions == {"if_absent"}
 
     def start(self) -> None:
         """Start the transaction, or enter a nested one. A transaction that has ended starts again, empty."""
@@ -73,8 +100,8 @@ class RaftfsTransaction:
             if commit and failed:
                 raise ValueError(f"nothing was changed, because these files could not be written: {', '.join(failed)}")
             if commit and self.changes.operations:
-                with translate_if_absent_failure(not self.changes.conditions):
-                    sync(self.fs.loop, self.fs.client.commit, self.changes)
+                with translate_if_absent_failure(self._depends_only_on_absence()):
+                    sync(self.fs.loop, self.fs.client.commit, self.changes, lease=self._lease)
         finally:
             self.changes._end()  # a task that was created in the block may outlive it
             for file in self.written_files:

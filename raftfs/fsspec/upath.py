@@ -9,9 +9,7 @@ import fsspec
 from fsspec.asyn import sync
 from upath import UPath
 
-from raftfs.client.api.transactions import Transaction
 from raftfs.fsspec import urls
-from raftfs.fsspec.transaction import RaftfsTransaction
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
 # a directory in the default cluster.
@@ -52,23 +50,7 @@ class RaftfsPath(UPath):
         """Rename this path to exactly ``target`` atomically, and return that. As in pathlib, a file replaces a file,
         and a directory replaces an empty directory. Raises OSError if ``target`` is in another cluster."""
         destination = self._path_in_same_cluster(target)
-        self.fs._require_writable()
-        running = RaftfsTransaction.current(self.fs)
-        if running is not None:  # the source may be one of its pending files
-            changes = running.changes
-            is_directory = self.is_dir()
-        else:
-            changes = Transaction()
-            kind = self.fs.info(self.path)["type"]
-            changes.require(self.path, type=kind)
-            is_directory = kind == "directory"
-        if destination.path == self.path:
-            return destination
-        if is_directory and destination.is_dir():
-            changes.rmdir(destination.path)  # ``replace=True`` would delete its contents
-        changes.rename(self.path, destination.path, replace=not is_directory, parents=True)
-        if running is None:
-            sync(self.fs.loop, self.fs.client.commit, changes)
+        sync(self.fs.loop, self.fs._mv_file, self.path, destination.path)
         return destination
 
     def _path_in_same_cluster(self, target: Any) -> Self:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
+from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError, ScannedLocalTree
@@ -57,7 +58,9 @@ def warn_about_followed_links(links: Collection[str], sent: Iterable[str]) -> No
         _log.warning("raftfs: followed %s, and stored copies instead: %s", plural(len(copied), "symbolic link"), shown)
 
 
-async def create_directories(client: StoreCalls, directories: Mapping[str, Mapping[str, str]]) -> None:
+async def create_directories(
+    client: StoreCalls, directories: Mapping[str, Mapping[str, str]], lease: HeldLease | None = None
+) -> None:
     """Create each directory together with its metadata. One that exists is left as it is."""
 
     async def create(path: str) -> None:
@@ -66,9 +69,9 @@ async def create_directories(client: StoreCalls, directories: Mapping[str, Mappi
             transaction.mkdir(path, parents=True)
             transaction.set_metadata(path, directories[path])
             with suppress(AlreadyExists, Forbidden):  # the latter: a bucket that the client may fill, but not create
-                await client.commit(transaction)
+                await client.commit(transaction, lease=lease)
                 return
-        await client.mkdir(path, parents=True, exist_ok=True)  # fails if it is a file
+        await client.mkdir(path, parents=True, exist_ok=True, lease=lease)  # fails if it is a file
 
     def depth(path: str) -> int:
         return path.count("/")

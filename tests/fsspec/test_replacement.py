@@ -1,0 +1,78 @@
+"""``mv`` and ``cp`` never delete the entries of a directory."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from pathlib import PurePosixPath
+
+import pytest
+
+from raftfs import errors
+from raftfs.fsspec import RaftfsFileSystem
+
+
+@pytest.fixture
+def table(fs: RaftfsFileSystem, folder: str) -> str:
+    fs.pipe({f"{folder}/table/day/old": b"old", f"{folder}/staging/day/new": b"new"})
+    return f"{folder}/table"
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_mv_replaces_only_an_empty_directory(
+    fs: RaftfsFileSystem, folder: str, table: str, in_transaction: bool
+) -> None:
+    block = fs.transaction if in_transaction else nullcontext()
+    day = f"{folder}/staging/day"
+    for arguments in ((day, table), (day, f"{table}/"), (f"{folder}/staging/*", table), ([day], [table])):
+        with pytest.raises(errors.DirectoryNotEmpty), block:
+            fs.mv(*arguments, recursive=True)
+    with block:
+        fs.mv(f"{table}/day", table)  # it is there already
+    assert fs.find(folder) == [f"{day}/new", f"{table}/day/old"]
+    with block:
+        fs.rm(f"{table}/day/old")
+        fs.mv(day, table)
+    assert fs.find(folder) == [f"{table}/day/new"]
+
+
+def test_cp_merges_directories(fs: RaftfsFileSystem, folder: str, table: str) -> None:
+    fs.cp(f"{folder}/staging/day", table, recursive=True)
+    assert fs.find(table) == [f"{table}/day/new", f"{table}/day/old"]
+
+
+def test_directory_from_the_same_transaction_replaces_none(fs: RaftfsFileSystem, folder: str, table: str) -> None:
+    fs.touch(f"{folder}/day")
+    for call, target in ((fs.mv, table), (fs.cp_file, f"{table}/day")):
+        fs.start_transaction()
+        fs.rm(f"{folder}/day")
+        fs.touch(f"{folder}/pending/new")
+        fs.mv(f"{folder}/pending", f"{folder}/day")
+        call(f"{folder}/day", target)
+        with pytest.raises(errors.DirectoryNotEmpty):
+            fs.end_transaction()
+    assert fs.find(table) == [f"{table}/day/old"]
+
+
+def test_source_that_becomes_a_directory_replaces_none(fs: RaftfsFileSystem, folder: str, table: str) -> None:
+    fs.touch(f"{folder}/day")
+    fs.start_transaction()
+    fs.mv(f"{folder}/day", table)
+    with ThreadPoolExecutor(1) as rival:
+        rival.submit(fs.rm, f"{folder}/day").result()
+        rival.submit(fs.mkdir, f"{folder}/day").result()
+    with pytest.raises(errors.PreconditionFailed):
+        fs.end_transaction()
+    assert fs.find(table) == [f"{table}/day/old"]
+
+
+def test_transaction_replaces_a_directory_that_it_removes(fs: RaftfsFileSystem, folder: str, table: str) -> None:
+    with fs.transaction:
+        fs.rm(f"{table}/day", recursive=True)
+        fs.mv(f"{folder}/staging/day", f"{table}/day")
+    assert fs.find(folder) == [f"{table}/day/new"]
+
+
+def test_mv_takes_path_objects(fs: RaftfsFileSystem, table: str) -> None:
+    fs.mv(PurePosixPath(table, "day/old"), PurePosixPath(table, "moved"))
+    assert fs.find(table) == [f"{table}/moved"]
