@@ -631,7 +631,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             moves = [(source, f"{path2}/") for source in await self._expand_path(path1)]
         if maxdepth is not None:
             for source, _ in moves:
-                if await self._will_be_directory(self._strip_protocol(source)):
+                if await self._will_be_directory(source):
                     raise ValueError(f"mv moves all of {source}, so it cannot apply maxdepth: use copy and rm")
         for source, target in moves:
             await self._rename(source, target, **selected)
@@ -651,11 +651,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         await self._replace("rename", source, target, **options)
 
     async def _will_be_directory(self, path: str) -> bool:
-        """Like ``_isdir``, but after the pending changes of the current transaction."""
+        return await self._pending_type(path) == "directory"
+
+    async def _pending_type(self, path: str) -> str | None:
+        """Like ``_entry_type_or_none``, but after the pending changes of the current transaction."""
         running = RaftfsTransaction.current(self)
         if running is None:
-            return await self._isdir(path)
-        return (await replacement.find_pending(self.client, running.changes, path)).type == "directory"
+            return await self._entry_type_or_none(path)
+        return (await replacement.find_pending(self.client, running.changes, self._strip_protocol(path))).type
 
     async def _replace(self, call: replacement.Call, source: str, target: str, **options: Any) -> None:
         self._require_writable()

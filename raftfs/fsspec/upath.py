@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+import stat
 from typing import Any, Self
 
 import fsspec
 from fsspec.asyn import sync
 from upath import UPath
 
+from raftfs.client.local import modes
 from raftfs.fsspec import urls
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
@@ -71,6 +73,34 @@ class RaftfsPath(UPath):
     def _shares_a_server_with(self, other: RaftfsPath) -> bool:
         return not set(self.fs.client.options.endpoints).isdisjoint(other.fs.client.options.endpoints)
 
+    def copy(self, target: Any, **options: Any) -> Any:
+        _reject_copy_options(options)
+        return super().copy(target, **options)
+
+    def _copy_from(self, source: Any, follow_symlinks: bool = True, **options: Any) -> None:
+        _reject_copy_options(options)
+        super()._copy_from(source, follow_symlinks, **options)
+
+    def move_into(self, target_dir: Any, **options: Any) -> Any:
+        _reject_copy_options(options)
+        return super().move_into(target_dir, **options)
+
+    def touch(self, mode: int = 0o666, exist_ok: bool = True) -> None:
+        """Create the file atomically. UPath would drop ``mode``, and empty a file that another client has just made."""
+        if sync(self.fs.loop, self.fs._pending_type, self.path) is not None:
+            if exist_ok:
+                return
+            raise FileExistsError(errno.EEXIST, "File exists", str(self))
+        try:
+            self.fs.touch(self.path, if_absent=True, metadata=modes.metadata_for_upload(stat.S_IFREG | mode, None))
+        except FileExistsError:
+            if not exist_ok:
+                raise
+
+    def _rmdir_empty(self) -> None:
+        """For ``rmdir(recursive=False)``. UPath would delete the entries that were created since its check."""
+        self.fs.rmdir(self.path)
+
     def unlink(self, missing_ok: bool = False) -> None:
         """Remove exactly this file, even if its name looks like a glob pattern."""
         try:
@@ -78,3 +108,11 @@ class RaftfsPath(UPath):
         except FileNotFoundError:
             if not missing_ok:
                 raise
+
+
+def _reject_copy_options(options: dict[str, Any]) -> None:
+    """UPath's ``copy`` and ``move`` accept any option, but transfer only the bytes, and unconditionally."""
+    for name, value in options.items():
+        is_unset = value is None or (name == "preserve_metadata" and not value)
+        if not is_unset and name not in ("follow_symlinks", "on_name_collision"):
+            raise TypeError(f"UPath cannot copy or move with the option {name!r}: use cp, mv or put of its `fs`")

@@ -150,6 +150,31 @@ def test_universal_pathlib_replaces_as_pathlib_does(store: Client) -> None:
     assert store.read("/notes/old") == b"pending"
 
 
+def test_universal_pathlib_applies_or_rejects_options(store: Client, tmp_path: Path) -> None:
+    from upath import UPath
+
+    top = UPath("raftfs:///notes")
+    (top / "d").mkdir(0o700, parents=True)
+    file = top / "f"
+    with top.fs.transaction:
+        file.touch(0o600)
+        file.touch()
+    assert [int(entry.metadata["mode"], 8) for entry in store.list("/notes")] == [0o40700, 0o100600]
+    with pytest.raises(FileExistsError):
+        file.touch(exist_ok=False)
+    local = UPath(f"file://{tmp_path}/local")
+    local.write_text("local")
+    for call, target in ((file.copy, "g"), (file.move, "g"), (file.move_into, "d"), (local.copy, "g")):
+        with pytest.raises(TypeError, match="if_match"):
+            call(top / target, if_match=0)
+    file.move_into(top / "d")
+    (top / "other/d").mkdir(parents=True)
+    with pytest.raises(errors.DirectoryNotEmpty):
+        (top / "other/d").rename(top)
+    (top / "other/d").rmdir(recursive=False)
+    assert top.fs.find("/notes", withdirs=True) == ["/notes", "/notes/d", "/notes/d/f", "/notes/other"]
+
+
 def test_universal_pathlib_stays_in_the_cluster_of_its_url(
     store: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
