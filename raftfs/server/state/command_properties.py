@@ -6,10 +6,10 @@ its operations in addition to its own. Permissions are in ``service.command_perm
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from functools import cache
-from typing import Any, ClassVar, NamedTuple, TypeVar, get_type_hints
+from typing import Any, ClassVar, NamedTuple, TypeVar, get_args, get_type_hints
 
 import msgspec
 
@@ -132,3 +132,19 @@ def added_fields(kind: type[msgspec.Struct]) -> list[AddedField]:
             default = field.default_factory() if has_factory else field.default
             found.append(AddedField(field.name, default, note))
     return found
+
+
+def record_types_in(annotation: object) -> Iterator[type[msgspec.Struct]]:
+    """Yield the types of records that a value with this annotation can be or contain, at any depth."""
+    if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
+        yield annotation
+        for field in msgspec.structs.fields(annotation):
+            yield from record_types_in(field.type)
+    for argument in get_args(annotation):
+        yield from record_types_in(argument)
+
+
+@cache
+def fields_with_nested_additions(kind: type[msgspec.Struct]) -> list[str]:
+    """Return the fields that can contain a record with added fields."""
+    return [field.name for field in msgspec.structs.fields(kind) if any(map(added_fields, record_types_in(field.type)))]

@@ -15,7 +15,7 @@ from raftfs.common import permissions, policy_rules
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state import commands as c
-from raftfs.server.state.command_properties import added_fields
+from raftfs.server.state.command_properties import added_fields, fields_with_nested_additions
 from raftfs.server.state.rules import RULES
 
 SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
@@ -292,10 +292,27 @@ def _min_format_for_fields(value: msgspec.Struct) -> int:
     return needed
 
 
+def min_format_for_records(value: object) -> int:
+    """Return the oldest format that has the used fields of all records in ``value``, at any depth."""
+    if isinstance(value, msgspec.Struct):
+        needed = _min_format_for_fields(value)
+        for name in fields_with_nested_additions(type(value)):
+            needed = max(needed, min_format_for_records(getattr(value, name)))
+        return needed
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, (list, tuple)):
+        return max(map(min_format_for_records, value), default=UNDECIDED)
+    return UNDECIDED
+
+
 def min_format_to_propose(command: c.Command) -> int:
-    """Like ``min_format_for_command``, but also for values that an older format decodes and then rejects. The state
-    machine must not use this: it has to reject those at the same point as an older release, after other checks."""
+    """Like ``min_format_for_command``, but also for the fields of all nested records, and for values that an older
+    format decodes and then rejects. The state machine must not use this: it has to reject those at the same point as an
+    older release, after other checks."""
     needed = min_format_for_command(command)
+    for name in fields_with_nested_additions(type(command)):
+        needed = max(needed, min_format_for_records(getattr(command, name)))
     operations = command.operations if isinstance(command, c.Transaction) else [command]
     if any(isinstance(one, c.ConfigureBucket) and "expendable_history" in one.names for one in operations):
         needed = max(needed, Since.EXPENDABLE_HISTORY)

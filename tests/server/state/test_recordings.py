@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache
-from typing import get_args
+from typing import Annotated, get_args
 
 import msgspec
 import pytest
 
 import raftfs
-from raftfs.server.state.command_properties import added_fields
+from raftfs.server.state.command_properties import Added, added_fields, record_types_in
 from raftfs.server.state.commands import (
     AccessPolicy,
     BucketPolicy,
@@ -20,7 +20,8 @@ from raftfs.server.state.commands import (
     SwitchFormat,
     decode_envelope,
 )
-from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.formats import min_format_for_records
+from raftfs.server.state.standby_markers import FailedReplicationPath, StandbyMarker, StandbyMarkerChange
 from tests.server.state.recorded_logs import log_path, read_log
 from tests.support.releases import RELEASES, released_formats
 from tests.system.upgrades.recorded_data import archive_path
@@ -94,6 +95,52 @@ def test_fields_that_a_release_lacked_are_declared_as_added(format: int) -> None
             _tag, *values = msgspec.msgpack.decode(data)[0]
             recorded[type(decode_envelope(data).command)] = len(values)
     assert recorded == {kind: len(fields_in_format(kind, format)) for kind in recorded}
+
+
+def encoded_lengths(value: object, raw: object) -> Iterator[tuple[type, int]]:
+    """Yield the number of encoded fields of each record in ``value``, which was decoded from ``raw``."""
+    if isinstance(value, msgspec.Struct) and value.__struct_config__.array_like:
+        if value.__struct_config__.tag is not None:
+            raw = raw[1:]
+        yield type(value), len(raw)
+        value = msgspec.structs.astuple(value)
+    elif isinstance(value, dict):
+        raw = [raw[key] for key in value]
+        value = list(value.values())
+    if isinstance(value, list | tuple):
+        for item, raw_item in zip(value, raw, strict=False):
+            yield from encoded_lengths(item, raw_item)
+
+
+def test_fields_of_nested_records_that_the_last_release_lacked_are_declared_as_added() -> None:
+    format = max(FULLY_RECORDED)
+    recorded = {FailedReplicationPath: 3}  # the log of format 7 happens to have none
+    for entry in read_log(log_path(format)):
+        for data in entry.commands:
+            for kind, length in encoded_lengths(decode_envelope(data).command, msgspec.msgpack.decode(data)[0]):
+                recorded[kind] = max(length, recorded.get(kind, 0))
+    released = set()
+    for command in get_args(Command):
+        if command.properties.since <= format:
+            for field in fields_of(command)[: len(fields_in_format(command, format))]:
+                released.update(record_types_in(field.type))
+    # Bucket settings are encoded by name, and ``min_format_to_propose`` checks those names.
+    records = [kind for kind in released - set(get_args(Command)) if kind.__struct_config__.array_like]
+    declared = {kind: len(fields_in_format(kind, format)) for kind in records}
+    assert declared == {kind: recorded.get(kind) for kind in records}
+
+
+class Inner(msgspec.Struct):
+    size: Annotated[int, Added(9)] = 0
+
+
+class Outer(msgspec.Struct):
+    groups: dict[str, list[Inner | None]]
+
+
+def test_added_field_of_a_nested_record_requires_its_format() -> None:
+    assert min_format_for_records(Outer({"a": [None, Inner()]})) == 0
+    assert min_format_for_records(Outer({"a": [None, Inner(), Inner(size=1)]})) == 9
 
 
 def used_fields(value: object) -> Iterator[tuple[type, str]]:
