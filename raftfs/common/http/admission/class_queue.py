@@ -226,7 +226,6 @@ class ClassQueue:
         if estimator.is_draining:
             if self._has_shed:  # the rest of an overload would delay new requests long after its end
                 self._start_shedding(heavy_owners, now_s - _SHED_AGE_S_MIN)
-                self._has_shed = False
         elif self._to_shed:
             return
         elif is_crowded and estimator.observed_s > _CROWD_OBSERVED_S_MIN:
