@@ -103,7 +103,7 @@ class S3FastPath:
             return True
         if local_reads.is_starting_downloads:
             return True
-        return now_s >= local_reads.prefers_leader_until_s and self._is_busy(now_s)
+        return now_s >= local_reads.prefers_leader_until_s and (self._is_busy(now_s) or local_reads.is_crowded)
 
     def _is_busy(self, now_s: float) -> bool:
         """Return True if reads have recently been concurrent enough to share barriers. A barrier costs more than a
@@ -184,8 +184,8 @@ class _PendingGet:
         is_head = self._call.request.is_head
         if not local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result):
             return False
-        if local_reads.is_starting_downloads and not is_head:
-            # It waits as long as its barrier. A few downloads from a busy leader would make every barrier late.
+        if local_reads.is_crowded or (local_reads.is_starting_downloads and not is_head):
+            # It waits as long as its barrier. Sending such reads to a busy leader would make every barrier late.
             self._fast_path.slow_call_timer.discard(self._call)
         else:
             self._fast_path.slow_call_timer.add(self._call, self.sent_s)

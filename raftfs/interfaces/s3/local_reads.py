@@ -34,6 +34,7 @@ from raftfs.errors import ChunkUnavailable, RaftfsError
 log = logging.getLogger(__name__)
 
 _BARRIER_S_MAX: Final = 3.0  # long, because giving up on a busy node would send all reads through it
+_CROWD_READS_MIN: Final = 64  # that wait for one barrier
 ResultCallback: TypeAlias = Callable[[LocalResponse | None], None]
 """Receives the response to a read, or None if the read must be sent to the leader."""
 
@@ -79,6 +80,7 @@ class LocalReads:
         self._skipped_keys: set[str] = set()  # the node has declined them since the last heartbeat
         self._downloads = Counter[int]()  # by revision
         self._download_started_s = -math.inf
+        self._crowded_s = -math.inf
         self._results = Counter[str]()  # since the last heartbeat
         self._bytes = 0  # likewise
 
@@ -98,6 +100,11 @@ class LocalReads:
         """True if long reads have just been served locally, so that the next reads are probably long too."""
         return self._problem is None and self._loop.time() - self._download_started_s < _BARRIER_S_MAX
 
+    @property
+    def is_crowded(self) -> bool:
+        """True if so many reads have just waited at once that sending them all to the leader would overload it."""
+        return self._problem is None and self._loop.time() - self._crowded_s < _BARRIER_S_MAX
+
     def try_start(
         self, client: GatewayClient, path: str, is_head: bool, byte_range: str | None, on_result: ResultCallback
     ) -> bool:
@@ -112,6 +119,8 @@ class LocalReads:
             self.count("leader" if leader_url is None else "key")
             return False
         self._queued.append(_Read(self, client, key, leader_url, path, is_head, byte_range, on_result))
+        if len(self._queued) >= _CROWD_READS_MIN:
+            self._crowded_s = self._loop.time()
         if self._server is None:
             self._server = asyncio.create_task(self._serve_queued(), context=fresh_context())
             self._start_reporting()
