@@ -30,6 +30,7 @@ need mount mount
 need mount.davfs davfs2
 need nft nftables
 need nginx nginx
+need objdump binutils
 need openssl openssl
 need promtool prometheus
 need rclone rclone
@@ -48,6 +49,7 @@ need vim vim
 need xz xz-utils
 need zsh zsh
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
+ldconfig -p | grep 'libpython3' >/dev/null || missing+=(libpython3-dev) # for PyInstaller
 # LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")

@@ -7,42 +7,55 @@ raises stops the call before it sends more data or another request.
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
-from queue import SimpleQueue
 from typing import Any, NamedTuple, TypeVar, cast
+
+from raftfs.common.native_threads import (
+    Mailbox,
+)
 
 T = TypeVar("T")
 
 
 class QueuedCallback(NamedTuple):
     run: Callable[[], object]
-    returned: concurrent.futures.Future[object]  # never completes if the callback raises
+    returned: asyncio.Future[object]  # never completes if the callback raises
+
+    def run_and_report(self) -> None:
+        result = self.run()
+        with suppress(RuntimeError):  # the client was closed meanwhile
+            self.returned.get_loop().call_soon_threadsafe(self.returned.set_result, result)
+
+
+class _CallbackResult(NamedTuple):
+    """Hides a future from direct waiters, whose cancellation would cancel it for all others."""
+
+    future: asyncio.Future[object]
 
 
 class CallbackRelay:
     """The callbacks of one call. The calling thread takes them from ``queue``, until it gets None."""
 
     def __init__(self) -> None:
-        self.queue = SimpleQueue[QueuedCallback | None]()
+        self.queue = Mailbox[QueuedCallback | None]()
         self._last: QueuedCallback | None = None
         self._is_stopped = False
 
     def wrap(self, callback: Callable[..., object]) -> Callable[..., object]:
-        """Return the function that the call invokes instead of ``callback``. On the loop, it returns a future."""
+        """Return the function that the call invokes instead of ``callback``. ``call_for_result`` gets its result."""
 
         def relay(*arguments: object) -> object:
             if asyncio._get_running_loop() is None:  # a worker thread, which does not hold up the loop
                 return callback(*arguments)
             if self._is_stopped:
                 return None
-            self._last = QueuedCallback(partial(callback, *arguments), concurrent.futures.Future())
-            self._last.returned.set_running_or_notify_cancel()  # a cancelled waiter must not cancel it for others
+            self._last = QueuedCallback(partial(callback, *arguments), asyncio.Future())
             self.queue.put(self._last)
-            return self._last.returned
+            return _CallbackResult(self._last.returned)
 
         return relay
 
@@ -59,7 +72,7 @@ class CallbackRelay:
 
     async def wait(self) -> None:
         if not self._is_stopped and self._last is not None and not self._last.returned.done():
-            await asyncio.wrap_future(self._last.returned)
+            await asyncio.shield(self._last.returned)
 
 
 _current_relay: ContextVar[CallbackRelay | None] = ContextVar("current_relay", default=None)
@@ -68,8 +81,8 @@ _current_relay: ContextVar[CallbackRelay | None] = ContextVar("current_relay", d
 async def call_for_result(callback: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
     """Call a function, a coroutine function or a relayed callback, and return its result."""
     result: object = callback(*arguments)
-    if isinstance(result, concurrent.futures.Future):
-        result = await asyncio.wrap_future(result)
+    if isinstance(result, _CallbackResult):
+        result = await asyncio.shield(result.future)
     elif inspect.isawaitable(result):
         result = await result
     return cast("T", result)

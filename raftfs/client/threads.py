@@ -1,7 +1,8 @@
-"""Replacements for ``to_thread``, whose thread keeps running after its caller is cancelled.
+"""The worker threads of the client library.
 
-Use them for work that changes local files, or uses something that the caller closes or unlocks. Do not use them for
-work that may block indefinitely, such as reading a pipe.
+The thread of ``to_thread`` keeps running after its caller is cancelled. Use ``run_in_thread`` or ``open_in_thread`` for
+work that changes local files, or uses something that the caller closes or unlocks. Do not use those two for work that
+may block indefinitely, such as reading a pipe.
 """
 
 from __future__ import annotations
@@ -9,9 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import ParamSpec, Protocol, TypeVar
+from typing import Final, ParamSpec, Protocol, TypeVar
 
-from raftfs.common.thread_pool import start_in_thread
+from raftfs.common.thread_pool import ThreadPools
 
 
 class _Closeable(Protocol):
@@ -21,6 +22,10 @@ class _Closeable(Protocol):
 P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R", bound=_Closeable | None)
+
+_THREADS_MAX: Final = 1024  # far more than a client's transfers, so that a stalled pipe or file delays no other call
+CLIENT_THREADS: Final = ThreadPools("raftfs-client-worker", _THREADS_MAX)
+to_thread: Final = CLIENT_THREADS.run
 
 
 async def run_in_thread(call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -36,7 +41,7 @@ async def open_in_thread(call: Callable[P, R], /, *args: P.args, **kwargs: P.kwa
 
 
 async def _finish_despite_cancellation(call: Callable[[], T], discard: Callable[[T], object]) -> T:
-    running = start_in_thread(call)
+    running = CLIENT_THREADS.start(call)
 
     def discard_result(_: object) -> None:
         if running.exception() is None:

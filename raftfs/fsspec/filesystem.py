@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import os
 import time
-import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -15,7 +14,7 @@ from glob import has_magic
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Self
 
-from fsspec.asyn import AsyncFileSystem, get_loop, sync, sync_wrapper
+from fsspec.asyn import AsyncFileSystem, sync, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
@@ -32,6 +31,7 @@ from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.connections import Connection
+from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
@@ -52,6 +52,7 @@ from raftfs.errors import (
     RangeNotSatisfiable,
 )
 from raftfs.fsspec import call_options, replacement, urls
+from raftfs.fsspec.event_loop import background_loop
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
@@ -121,6 +122,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         settings = {name: options.pop(name) for name in _CLIENT_OPTIONS & options.keys()}
         if unknown := options.keys() - _FSSPEC_OPTIONS:
             raise TypeError(f"raftfs:// has no storage option {', '.join(sorted(unknown))}")
+        if not options.get("asynchronous") and options.get("loop") is None:
+            options["loop"] = background_loop()
         super().__init__(**options)
         self.host = host
         _reject_both_revision_and_time(revision, at)
@@ -138,7 +141,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self.client = AsyncClient(**settings)
         # fsspec calls this on the class too, so it cannot be an instance method.
         self._strip_protocol = partial(_strip_own_url, type(self), host, self.client.options)  # type: ignore[method-assign]
-        weakref.finalize(self, self.client.let_go)
+        Finalizer(self, self.client.let_go)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
@@ -167,7 +170,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """fsspec's event loop, which runs in its own thread. A forked child gets a new loop and new connections."""
         if self._pid != os.getpid():
             self._pid = os.getpid()
-            self._loop = None if self.asynchronous else get_loop()
+            self._loop = None if self.asynchronous else background_loop()
         return self._loop
 
     # Transactions: fsspec has one flag per filesystem, but here a transaction belongs to the thread that started it

@@ -56,6 +56,7 @@ STAGES = {
         "system/client_faults/",
         "system/corruption/",
         "system/faults/",
+        "system/hosts/",
         "system/install/",
         "system/operations/",
         "system/security/",

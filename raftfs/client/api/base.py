@@ -14,6 +14,7 @@ from raftfs.client.http.responses import Model, read_response, read_response_as_
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
+from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.compatibility.earlier_methods import earlier_name
@@ -34,6 +35,8 @@ class BaseClientMixin(Configured, EarlierAsyncNames):
     async def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         await asyncio.shield(self._transport.aclose())
+        if (pool := CLIENT_THREADS.current()) is not None:
+            pool.stop_idle_threads()
 
     @earlier_name
     def _let_go(self) -> None:

@@ -6,7 +6,6 @@ import inspect
 import io
 import os
 import sys
-import threading
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
@@ -22,10 +21,12 @@ from raftfs.client.api.update_queue import allowing_nested_updates
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
+from raftfs.client.blocking.log_relay import LOG_RELAY
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 from raftfs.client.blocking.reader import RawReader, ReadableFile
 from raftfs.client.callbacks import CallbackRelay
+from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.iterators import BatchIterator
@@ -33,6 +34,9 @@ from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.common import paths
+from raftfs.common.native_threads import (
+    native_reentrant_lock,
+)
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_methods import add_method, earlier_name
@@ -95,18 +99,18 @@ class ClientRuntime:
     """The per-process state of a ``Client``: its event loop thread and its ``AsyncClient``."""
 
     def __init__(self, options: Options) -> None:
-        self.pid = os.getpid()
-        self.thread = EventLoopThread()
         self.client = AsyncClient.from_options(options)
+        self.thread = EventLoopThread(relays_logs=True)
 
     def stop(self) -> None:
         """Close the connections and stop the thread. A no-op in a forked child, where the thread does not exist."""
-        if self.pid != os.getpid():
+        if self.thread.is_inherited:
             return
         if self.thread.is_current:  # the last reference to the client, such as an open file, can be dropped anywhere
             self.thread.spawn(self._stop_from_loop())
             return
         try:
+            LOG_RELAY.flush()
             self.thread.run(self.client.close())
         finally:
             self.thread.stop()
@@ -118,10 +122,10 @@ class ClientRuntime:
             self.thread.stop()
 
 
-_lock = threading.Lock()  # held while a client starts or is closed
+_lock = native_reentrant_lock()  # held while a client starts or is closed, which a signal handler may interrupt
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have been started
 _inherited_runtimes: list[ClientRuntime] = []
-"""In a forked child, the parent's runtimes. Never finalized, because that would close the parent's sockets."""
+"""In a forked child, the parent's runtimes. Never finalized, because they share a selector with the parent."""
 
 
 class Client(Configured, Namespaces, EarlierBlockingNames):
@@ -131,14 +135,14 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     _closed = False
     _runtime: ClientRuntime | None = None
-    _finalizer: weakref.finalize[[ClientRuntime], Client] | None = None
+    _finalizer: Finalizer | None = None
 
     def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         with _lock:
             self._closed, self._runtime = True, None
         if self._finalizer is not None:
-            self._finalizer()
+            self._finalizer.run()
 
     def __enter__(self) -> Self:
         self._get_runtime()
@@ -149,13 +153,16 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     def _get_runtime(self) -> ClientRuntime:
         """Return the runtime, starting it on first use: a client that was only created or unpickled has no thread."""
+        if (runtime := self._runtime) is not None:
+            return runtime
+        LOG_RELAY.install()
         with _lock:
             if self._closed:
                 raise RuntimeError("this raftfs client is closed; connect again")
             if self._runtime is None:
                 _clients.add(self)
                 self._runtime = ClientRuntime(self.options)
-                self._finalizer = weakref.finalize(self, ClientRuntime.stop, self._runtime)
+                self._finalizer = Finalizer(self, self._runtime.stop)
             return self._runtime
 
     def _run_on_loop(
@@ -328,13 +335,13 @@ for _call in CALLS:
 def _reset_after_fork() -> None:
     """Reset all clients and the module's lock in a forked child, where the parent's threads no longer exist."""
     global _lock
-    _lock = threading.Lock()
+    _lock = native_reentrant_lock()
     for client in list(_clients):
         if client._runtime is not None:
             _inherited_runtimes.append(client._runtime)
+            # These copies would hide from a server that the parent has closed a connection, or has died.
+            client._runtime.client._transport.close_sockets()
             client._runtime = None
-        if client._finalizer is not None:
-            client._finalizer.detach()
 
 
 if sys.platform != "win32":

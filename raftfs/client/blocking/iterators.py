@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Self, TypeAlias, TypeVar
 
@@ -18,6 +19,7 @@ class BlockingIterator(Generator[T, None, None]):
 
     def __init__(self, run: RunOnLoop, source: BatchIterator[T]) -> None:
         self._run = run  # keeps the client alive
+        self._fetching_pid: int | None = None
         self._source = source
 
     def __next__(self) -> T:
@@ -32,8 +34,15 @@ class BlockingIterator(Generator[T, None, None]):
     def _fetch(self, timeout_s: float | None = None) -> bool:
         """Wait for the next batch, which may be empty. Return False at the end."""
         if self._source._batches is not None:
+            if self._fetching_pid not in (None, os.getpid()) and self._holds_connection:
+                raise RuntimeError("this iterator belongs to the parent process: create a new one after the fork")
+            self._fetching_pid = os.getpid()
             self._run(lambda _: self._source._wait_for_batch(timeout_s))
         return self._source._accept_batch()
+
+    @property
+    def _holds_connection(self) -> bool:
+        return isinstance(self._source, AsyncWatch) or self._source._fetching is not None
 
     def close(self) -> None:
         self._source._stop()

@@ -3,30 +3,43 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
-import queue
+import os
+import sys
 import threading
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+import time
+from _queue import SimpleQueue  # gevent replaces the one in ``queue``
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from raftfs import limits
+from raftfs.client.blocking.log_relay import IS_MUTED
 from raftfs.client.callbacks import CallbackRelay, QueuedCallback
 from raftfs.client.http.cancellation import UNDO_ACTIONS
+from raftfs.common.native_threads import (
+    CannotStartThread,
+    Mailbox,
+    NativeThread,
+    native_reentrant_lock,
+    set_thread_owner,
+    thread_owner,
+)
 
 T = TypeVar("T")
 
 _INTERRUPT_POLL_S: Final = 0.2  # a signal does not end a wait on Windows, nor if another thread has received it
+_SLICE_S: Final = 0.001  # how long a caller runs a loop that has no thread, before it looks for its result
 
 
 class _Call(Generic[T]):
-    """A coroutine that another thread waits for. The threads share only a SimpleQueue: a KeyboardInterrupt can leave
+    """A coroutine that another thread waits for. The threads share only a Mailbox: a KeyboardInterrupt can leave
     the lock of a ``concurrent.futures.Future`` held, which would block the loop forever."""
 
     def __init__(self, work: Coroutine[Any, Any, T], relay: CallbackRelay | None) -> None:
         self._work = work
         self._relay = relay
-        self._queue = queue.SimpleQueue[QueuedCallback | None]() if relay is None else relay.queue
+        self.mailbox = Mailbox[QueuedCallback | None]() if relay is None else relay.queue
         self._task: asyncio.Task[T] | None = None
         self._undo_actions: list[Callable[[], None]] = []
 
@@ -39,7 +52,7 @@ class _Call(Generic[T]):
         if not task.cancelled():
             task.exception()  # asyncio would log it if the caller has left
         self._work.close()  # it never ran if the relay's task was cancelled early
-        self._queue.put(None)
+        self.mailbox.put(None)
 
     def cancel(self) -> None:
         if self._relay is not None:
@@ -49,24 +62,7 @@ class _Call(Generic[T]):
         if self._task is None:
             self._work.close()
         if self._task is None or not self._task.cancel():
-            self._queue.put(None)
-
-    def wait(self) -> None:
-        """Run the callbacks of the call until it ends."""
-        while True:
-            try:
-                callback = self._queue.get(timeout=_INTERRUPT_POLL_S)
-            except queue.Empty:
-                continue
-            if callback is None:
-                return
-            callback.returned.set_result(callback.run())
-
-    def wait_for_cleanup(self) -> None:
-        """Give a cancelled call time to end, so that the caller's next one does not overlap with it."""
-        with suppress(queue.Empty):
-            while self._queue.get(timeout=limits.CLIENT_LET_GO_S_MAX) is not None:
-                pass
+            self.mailbox.put(None)
 
     def result(self) -> T:
         assert self._task is not None
@@ -76,31 +72,90 @@ class _Call(Generic[T]):
 
 
 class EventLoopThread:
-    """Runs coroutines on behalf of other threads. It is a daemon thread, so it does not keep the program alive."""
+    """Runs coroutines on behalf of other threads. It is a daemon thread, so it does not keep the program alive.
 
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._local = threading.local()  # ``is_own`` is set on the loop's thread and on its workers
-        workers = concurrent.futures.ThreadPoolExecutor(thread_name_prefix="raftfs", initializer=self._mark_thread)
-        self._loop.set_default_executor(workers)
+    If the program is exiting and no thread can start, the callers take turns to run the loop while they wait.
+    ``relays_logs``: see ``log_relay``.
+    """
+
+    def __init__(self, *, relays_logs: bool = False) -> None:
+        self.relays_logs = relays_logs
+        self._pid = os.getpid()
         # Reentrant, because the garbage collector may call ``spawn`` on a thread that is inside ``_schedule``.
-        self._lock = threading.RLock()
+        self._lock = native_reentrant_lock()
         self._stopped = False
-        self._thread = threading.Thread(target=self._run_loop, name="raftfs-client", daemon=True)
-        self._thread.start()
-
-    def _mark_thread(self) -> None:
-        self._local.is_own = True
+        self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)  # closing it cancels the remaining tasks
+        self._turn = threading.Lock()  # held by the caller that runs a loop without a thread
+        self._ended = Mailbox[None]()
+        self._thread: NativeThread | None = None
+        started = SimpleQueue[Exception | None]()
+        try:
+            self._thread = NativeThread(partial(self._run_loop, started), "raftfs-client")
+        except CannotStartThread:
+            # The main thread also seems alive at exit, if ``threading`` was first imported there.
+            if threading.main_thread().is_alive() and sys.version_info[:2] != (3, 12):
+                raise  # nothing would renew leases between calls
+            with self._borrowing_thread():
+                self._create_loop()
+            return
+        if (error := started.get()) is not None:
+            raise error
 
     @property
     def is_current(self) -> bool:
         """True on the loop's thread and on its workers, which cannot wait for the loop to stop."""
-        return hasattr(self._local, "is_own")
+        return thread_owner() is self
 
-    def _run_loop(self) -> None:
-        self._mark_thread()
-        with asyncio.Runner(loop_factory=lambda: self._loop):  # cancels the remaining tasks on exit
-            self._loop.run_forever()
+    @property
+    def is_inherited(self) -> bool:
+        """True in a forked child, where the thread does not exist."""
+        return self._pid != os.getpid()
+
+    def _create_loop(self) -> None:
+        token = IS_MUTED.set(True)  # asyncio logs the name of its selector
+        try:
+            self.loop = self._runner.get_loop()
+        finally:
+            IS_MUTED.reset(token)
+
+    def _run_loop(self, started: SimpleQueue[Exception | None]) -> None:
+        set_thread_owner(self)
+        try:
+            self._create_loop()  # here, because gevent ties sockets and selectors to the thread that creates them
+        except Exception as error:
+            started.put(error)
+            return
+        started.put(None)
+        try:
+            with self._runner:
+                self.loop.run_forever()
+        finally:
+            self._ended.put(None)
+
+    @contextmanager
+    def _borrowing_thread(self) -> Iterator[None]:
+        """Let the calling thread act as the loop's thread, even if it is running a loop of its own."""
+        owner = thread_owner()
+        own_loop = asyncio._get_running_loop()
+        with self._turn:
+            try:
+                set_thread_owner(self)
+                asyncio._set_running_loop(None)
+                yield
+            finally:
+                asyncio._set_running_loop(own_loop)
+                set_thread_owner(owner)
+
+    def _receive(self, mailbox: Mailbox[T], timeout_s: float) -> T:
+        """Return the loop's next message. Raises TimeoutError."""
+        if self._thread is not None:
+            return mailbox.get(timeout_s)
+        end_s = time.monotonic() + timeout_s
+        while mailbox.is_empty and time.monotonic() < end_s:
+            with self._borrowing_thread():
+                if not self.loop.is_closed():
+                    self.loop.run_until_complete(asyncio.sleep(_SLICE_S))
+        return mailbox.get(0)
 
     def run(self, work: Coroutine[Any, Any, T], relay: CallbackRelay | None = None) -> T:
         """Run a coroutine and return its result. If the waiting thread is interrupted, the coroutine is cancelled.
@@ -109,20 +164,39 @@ class EventLoopThread:
         Raises RuntimeError if the loop is stopped before or during the call, or if called from a callback on the loop's
         own thread, which would deadlock.
         """
-        if threading.current_thread() is self._thread:
+        if asyncio._get_running_loop() is self.loop:
             work.close()
             raise RuntimeError("a callback cannot call the raftfs client that invoked it: this would deadlock")
         call = _Call(work, relay)
         try:
             if not self._schedule(call.start):
                 work.close()
+                if self.is_inherited:
+                    raise RuntimeError("this file belongs to the parent process: open it again after the fork")
                 raise RuntimeError("this raftfs client is closed; connect again")
-            call.wait()
+            self._wait(call)
         except BaseException:
             if self._schedule(call.cancel):
-                call.wait_for_cleanup()
+                self._wait_for_cleanup(call)
             raise
         return call.result()
+
+    def _wait(self, call: _Call[T]) -> None:
+        """Run the callbacks of a call until it ends."""
+        while True:
+            try:
+                callback = self._receive(call.mailbox, _INTERRUPT_POLL_S)
+            except TimeoutError:
+                continue
+            if callback is None:
+                return
+            callback.run_and_report()
+
+    def _wait_for_cleanup(self, call: _Call[T]) -> None:
+        """Give a cancelled call time to end, so that the caller's next one does not overlap with it."""
+        with suppress(TimeoutError):
+            while self._receive(call.mailbox, limits.CLIENT_LET_GO_S_MAX) is not None:
+                pass
 
     def spawn(self, work: Coroutine[Any, Any, object]) -> None:
         """Start a coroutine from any thread, without waiting for it. Does nothing if the loop has been stopped."""
@@ -132,17 +206,35 @@ class EventLoopThread:
     def _schedule(self, callback: Callable[[], None]) -> bool:
         """Schedule a callback, or return False if the loop has been stopped. The lock ensures that a coroutine is
         submitted either before ``stop``, which cancels it, or not at all; otherwise its caller could wait forever."""
+        if self.is_inherited:  # first, because a thread of the parent may have held the lock
+            return False
         with self._lock:
-            if self._stopped or not self._thread.is_alive():
+            if self._stopped or self._has_thread_ended:
                 return False
-            self._loop.call_soon_threadsafe(callback)
+            self.loop.call_soon_threadsafe(callback)
             return True
+
+    @property
+    def _has_thread_ended(self) -> bool:
+        return self._thread is not None and (sys.is_finalizing() or not self._thread.is_alive())
 
     def stop(self) -> None:
         """Cancel all coroutines, stop the loop and join the thread."""
+        if self.is_inherited:
+            return
         with self._lock:
-            if not self._stopped:
-                self._stopped = True
-                self._loop.call_soon_threadsafe(self._loop.stop)
-        if not self.is_current:
-            self._thread.join()
+            if self._thread is not None:
+                self._schedule(self.loop.stop)
+            self._stopped = True
+        if self.is_current:
+            return
+        if self._thread is None:
+            with self._borrowing_thread():
+                self._runner.close()
+            return
+        # Other greenlets must keep running, because a worker may be waiting for one of them.
+        while not self._has_thread_ended:
+            with suppress(TimeoutError):
+                self._ended.get(_INTERRUPT_POLL_S)
+                break
+        self._thread.join()

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import re
+import socket
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeVar
+from weakref import WeakSet
 
 import aiohttp
 import msgspec
@@ -34,7 +36,7 @@ from raftfs.client.http.transport import (
 )
 from raftfs.client.options import DefaultDeadline
 from raftfs.common.net.addresses import in_the_clear
-from raftfs.common.net.sockets import end_when_unacked
+from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.common.outgoing.liveness import PROBE_TARGET
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseDeadline
 from raftfs.common.outgoing.sessions import NodeResponse
@@ -54,12 +56,12 @@ class MultiplexedTransport(Transport):
 
     def _reset_loop_state(self) -> None:
         super()._reset_loop_state()
-        self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
+        self._pool = MultiplexedPool(partial(_adopt_socket, self._sockets))
         self._cached_read_headers: tuple[list[tuple[str, str]], msgspec.Raw] | None = None  # as lines, and encoded
         self._cached_write_headers: msgspec.Raw | None = None
 
     def _orphan_connections(self) -> None:
-        if self._sessions:
+        if self._sessions and not self._has_loop_closed():
             orphaned_connections.append(self._pool)
         super()._orphan_connections()
 
@@ -196,10 +198,9 @@ class MultiplexedTransport(Transport):
         response = None if connection is None else await connection.request("GET", PROBE_TARGET, {}, b"")
         return response or await super()._probe_liveness(endpoint)
 
-    async def aclose(self) -> None:
-        await super().aclose()
-        if self._owns_sessions():
-            await self._pool.close()
+    async def _close_connections(self) -> None:
+        await super()._close_connections()
+        await self._pool.close()
 
 
 class LibraryTransport(MultiplexedTransport):
@@ -227,6 +228,13 @@ class LibraryTransport(MultiplexedTransport):
         if method == "GET" and url.raw_path.startswith("/v1/files/"):
             self._expects_long_file = (response.content_length or 0) > limits.FRAMED_BODY_BYTES_MIN
         return response
+
+
+def _adopt_socket(sockets: WeakSet[socket.socket], connected: SupportsSetsockopt) -> None:
+    end_when_unacked(connected, limits.CLIENT_UNACKED_S)
+    # asyncio hands out a wrapper that cannot close the socket. uvloop closes its sockets together with the loop.
+    if (sock := getattr(connected, "_sock", None)) is not None:
+        sockets.add(sock)
 
 
 def _framed_write(request: Request, connection: MultiplexedConnection | None) -> FramedWrite | None:

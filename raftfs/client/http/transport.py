@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final, TypeVar
+from weakref import WeakSet
 
 import aiohttp
 from yarl import URL
@@ -48,6 +49,7 @@ from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper, uses
 from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options, check_duration
 from raftfs.common.contexts import fresh_context
+from raftfs.common.loop_shutdown import ShutdownHook
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.sockets import end_when_unacked
 from raftfs.common.net.tls import client_context, explain, explain_certificate_error, is_expiry, refused_by_server
@@ -61,7 +63,7 @@ from raftfs.common.outgoing.retry_rule import (
     classify_response,
     decide_retry,
 )
-from raftfs.common.outgoing.sessions import CONNECT_ERRORS, NodeConnector, NodeResponse, new_session
+from raftfs.common.outgoing.sessions import CONNECT_ERRORS, NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.common.outgoing.uploads import parse_upload_offset
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE
 from raftfs.errors import (
@@ -86,14 +88,19 @@ _NOT_SENT: Final = classify_no_response(connected=False, sent=False)
 # Servers reject a lease on the first two, and a caller who signs in has no permission for the lease yet.
 _ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader", "/v1/session", "/v1/providers")
 orphaned_connections: list[object] = []
-"""Connections of a parent process or a closed event loop. Closing them would affect the parent's sockets."""
+"""Connections of a parent process. Closing them would remove the parent's sockets from the selector that both share."""
 
 
-def _socket_with_ack_timeout(address: aiohttp.AddrInfoType) -> socket.socket:
-    """Create a socket that detects a dead peer: a machine that loses power does not close its connections."""
+def _create_socket(
+    sockets: WeakSet[socket.socket], address: aiohttp.AddrInfoType, *, has_ack_timeout: bool
+) -> socket.socket:
+    """Create a socket, and add it to ``sockets``. The timeout detects a dead peer: a machine that loses power does not
+    close its connections."""
     family, kind, protocol, _, _ = address
     sock = socket.socket(family, kind, protocol)
-    end_when_unacked(sock, limits.CLIENT_UNACKED_S)
+    sockets.add(sock)
+    if has_ack_timeout:
+        end_when_unacked(sock, limits.CLIENT_UNACKED_S)
     return sock
 
 
@@ -109,6 +116,8 @@ class Transport:
         self._rng = random.Random()
         self.failover = Failover(options, self._get_anonymously)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by whether the request body is long
+        self._sockets = WeakSet[socket.socket]()
+        self._shutdown_hook: ShutdownHook | None = None
         self._reset_loop_state()
         # The process ID and event loop that own the sessions; None before the first request.
         self._owner: tuple[int, asyncio.AbstractEventLoop] | None = None
@@ -495,16 +504,35 @@ class Transport:
                 raise RuntimeError("this raftfs client belongs to another event loop that is still open")
             self._orphan_connections()
             self._reset_loop_state()
+            # Count the requests anew, so that a short-lived loop starts no connections in the background.
+            self._router = DirectRouter(self.options, self._query_leader, leader_reads=self._leader_reads)
         if self._owner != owner:
             self._owner = owner
+            self._shutdown_hook = ShutdownHook(self._end_with_loop)
             self.failover.start()
         if long_body not in self._sessions:
             self._sessions[long_body] = self._new_session(long_body)
         return self._sessions[long_body]
 
     def _orphan_connections(self) -> None:
-        orphaned_connections.extend(self._sessions.values())
+        """Give up the connections of another process or event loop."""
+        if self._has_loop_closed():  # without a shutdown, or ``_end_with_loop`` would have left nothing
+            self.close_sockets()
+            for session in self._sessions.values():
+                discard_session(session)
+        else:
+            orphaned_connections.extend(self._sessions.values())
         self._sessions = {}
+        self._sockets = WeakSet()
+
+    def _has_loop_closed(self) -> bool:
+        return self._owner is None or self._owner[1].is_closed()
+
+    def close_sockets(self) -> None:
+        """Close the descriptors of all connections, whose event loop must never run again in this process."""
+        for sock in list(self._sockets):
+            with contextlib.suppress(OSError):
+                sock.close()
 
     def _reset_loop_state(self) -> None:
         """Create the connection limiters. Large transfers and held requests have their own, so that small requests,
@@ -525,7 +553,7 @@ class Transport:
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
         # Linux also applies the ACK timeout when a live but busy server's buffer stays full. Resending the whole body
         # would add to its load, so long bodies rely on the watchdog alone.
-        socket_factory = None if long_body else _socket_with_ack_timeout
+        socket_factory = partial(_create_socket, self._sockets, has_ack_timeout=not long_body)
         return new_session(
             NodeConnector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
@@ -569,12 +597,23 @@ class Transport:
         if not self._owns_sessions():
             self._orphan_connections()
             return
+        await self._close_connections()
+        if self._shutdown_hook is not None:
+            await self._shutdown_hook.cancel()
+        if self._keeper is not None:
+            await self._keeper.sign_out(self.fetch_without_session)
+
+    async def _end_with_loop(self) -> None:
+        """Close the connections of an event loop that shuts down. The client stays open for the next loop."""
+        if self._owns_sessions():
+            await self._end_background_tasks()
+            await self._close_connections()
+
+    async def _close_connections(self) -> None:
         sessions, self._sessions = list(self._sessions.values()), {}
         await self._liveness.close()
         for session in sessions:
             await session.close()
-        if self._keeper is not None:
-            await self._keeper.sign_out(self.fetch_without_session)
 
     def _owns_sessions(self) -> bool:
         return self._owner == (os.getpid(), asyncio.get_running_loop())

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-import threading
 from typing import Final, Protocol
 
 from raftfs import limits
+from raftfs.common.native_threads import (
+    native_lock,
+)
 
 _WRITTEN_PARTS_AT_ONCE: Final = 16  # parts that are sent early
 
@@ -29,7 +31,7 @@ class WriteBufferPool:
     """``lock`` guards ``used_bytes``, ``files`` and their buffers, which the threads of a blocking client fill."""
 
     def __init__(self) -> None:
-        self.lock = threading.Lock()
+        self.lock = native_lock()
         self.used_bytes = 0
         self.files: set[Buffered] = set()
         self._released = asyncio.Event()

@@ -16,7 +16,6 @@ import os
 import stat as stat_flags
 import sys
 import tempfile
-import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -28,6 +27,9 @@ from raftfs.client.local import durability, modes
 from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.local.temporary_files import mark_in_use, new_partial_path
 from raftfs.common.disk import fsync, portability
+from raftfs.common.native_threads import (
+    native_lock,
+)
 from raftfs.errors import RaftfsError
 from raftfs.limits import CLIENT_BLOCK_BYTES
 
@@ -166,7 +168,7 @@ class DownloadTargetOpener:
         self._mtime_ns = changed_ns
         self._local = local
         self._stored_mode = stored_mode
-        self._lock = threading.Lock()
+        self._lock = native_lock()
         self._target: DownloadTarget | None = None
         self._is_discarded = False
 

@@ -11,12 +11,18 @@ import asyncio
 import logging
 import os
 import socket
-import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeVar
 
+from raftfs.common.native_threads import (
+    CannotStartThread,
+    NativeThread,
+    native_reentrant_lock,
+    unpatched,
+)
 from raftfs.common.net.addresses import is_ip_address
 
 log = logging.getLogger(__name__)
@@ -30,9 +36,10 @@ _LISTEN_S_MAX: Final = 60.0  # how long a starting server waits for the name ser
 
 
 def _system_lookup(host: str) -> list[str]:
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    found = unpatched(socket, "getaddrinfo")(host, None, type=socket.SOCK_STREAM)
     # getnameinfo preserves the scope of a link-local address.
-    return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
+    getnameinfo = unpatched(socket, "getnameinfo")
+    return list(dict.fromkeys(getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
 
 
 class _CachedHostLookup:
@@ -58,7 +65,7 @@ class Resolver:
     def reset(self) -> None:
         """Clear the cache. This is required after a fork, because the parent's threads do not exist in the child."""
         self._entries: dict[str, _CachedHostLookup] = {}
-        self._lock = threading.Lock()
+        self._lock = native_reentrant_lock()
 
     def prefetch(self, host: str) -> None:
         """Start resolving a name in the background."""
@@ -96,8 +103,11 @@ class Resolver:
         if len(self._entries) > _CACHED_NAMES_MAX:
             del self._entries[next(iter(self._entries))]
         if not entry.is_running and time.monotonic() - entry.resolved_s >= self._fresh_s:
-            threading.Thread(target=self._run_lookup, args=(host, entry), name="resolver", daemon=True).start()
-            entry.is_running = True
+            try:
+                NativeThread(partial(self._run_lookup, host, entry), "resolver")
+                entry.is_running = True
+            except CannotStartThread:
+                self._run_lookup(host, entry)
         return entry
 
     def _run_lookup(self, host: str, entry: _CachedHostLookup) -> None:

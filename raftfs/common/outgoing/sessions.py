@@ -121,6 +121,13 @@ def new_session(connector: NodeConnector, connect_s: float, **options: Any) -> a
     )
 
 
+def discard_session(session: aiohttp.ClientSession) -> None:
+    """Mark a session as closed although its event loop has ended, so that aiohttp logs no error when it is freed."""
+    if session.connector is not None:
+        session.connector._close()
+    session.detach()
+
+
 def response_url(response: NodeResponse) -> str:
     return str(response.url) if isinstance(response, aiohttp.ClientResponse) else response.url_text
 

@@ -16,8 +16,9 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.common.disk import text_files
-from raftfs.common.outgoing.proxies import tls_proxy_for
+from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver
+from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 
 log = logging.getLogger(__name__)
@@ -41,7 +42,7 @@ class Webhook:
             raise ConfigError("a webhook URL must begin with http:// or https://")
         if token is not None and self._url.user is not None:
             raise ConfigError("a webhook cannot have both a token and a user name in its URL")
-        self._proxy = tls_proxy_for(self._url)
+        self._proxy = proxy_for(self._url)
         self._key = None if secret is None else _read_signing_key(secret)
         self._authorization = None if token is None else _read_authorization(token)
 
@@ -50,7 +51,6 @@ class Webhook:
             connector=aiohttp.TCPConnector(resolver=CachingResolver()),
             timeout=aiohttp.ClientTimeout(total=_RESPONSE_S_MAX),
             cookie_jar=aiohttp.DummyCookieJar(),
-            trust_env=True,
             proxy=self._proxy,
         )
         return self
@@ -76,10 +76,13 @@ class Webhook:
         if self._key is not None:
             signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
             headers["webhook-signature"] = f"v1,{signature}"
+        url = self._url
         if self._authorization is not None:
             headers["Authorization"] = self._authorization
+        else:
+            url = await to_thread(with_netrc_credentials, url)
         try:
-            async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as response:
+            async with self._session.post(url, data=body, headers=headers, allow_redirects=False) as response:
                 return None if response.status // 100 == 2 else f"status {response.status}"
         except TimeoutError:
             return f"no response within {_RESPONSE_S_MAX:g} s"

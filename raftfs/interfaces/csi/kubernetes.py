@@ -18,6 +18,7 @@ import aiohttp
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.outgoing.sessions import CachingResolver
 from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs.csi")
@@ -54,7 +55,9 @@ class Kubernetes:
         return cls(str(url), _SERVICE_ACCOUNT / "token", _SERVICE_ACCOUNT / "ca.crt")
 
     async def __aenter__(self) -> Self:
-        connector = aiohttp.TCPConnector(ssl=ssl.create_default_context(cafile=self._ca_file))
+        connector = aiohttp.TCPConnector(
+            resolver=CachingResolver(), ssl=ssl.create_default_context(cafile=self._ca_file)
+        )
         self._session = aiohttp.ClientSession(connector=connector)
         return self
 

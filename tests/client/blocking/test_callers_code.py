@@ -14,6 +14,7 @@ import pytest
 
 from raftfs import AsyncClient, Client
 from raftfs.client.progress import Progress
+from raftfs.client.threads import to_thread
 
 DATA = bytes(range(256)) * 10_000
 
@@ -129,5 +130,5 @@ def test_last_reference_to_a_client_can_be_dropped_on_its_own_thread(server_url:
     clients[0].exists(folder)
     runtime = clients[0]._runtime
     assert runtime is not None
-    runtime.thread.spawn(asyncio.to_thread(clients.clear))
+    runtime.thread.spawn(to_thread(clients.clear))
     runtime.thread._thread.join()

@@ -15,6 +15,7 @@ import fsspec
 import pytest
 
 from raftfs import Client, errors, limits
+from tests.support.clusters import wait_until
 
 Transfer = Callable[..., object]
 SIZES = {"small": 5, "other": 5, "large": 100_000}  # small files are transferred in batches
@@ -214,4 +215,4 @@ def test_upload_names_the_links_that_it_follows(
     (tmp_path / "mine").symlink_to("data")
     upload(tmp_path, folder)
     assert blocking.read(f"{folder}/mine") == b"contents"
-    assert f"{folder}/mine" in caplog.text
+    wait_until("the warning", lambda: f"{folder}/mine" in caplog.text)

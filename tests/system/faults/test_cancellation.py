@@ -16,7 +16,6 @@ import os
 import shutil
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -27,7 +26,9 @@ import raftfs
 from raftfs import AsyncClient, Slice, Transaction, UnfinishedUpload, limits
 from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.namespace import CALLS
+from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.net.tokens import HOLD_PREFIX
+from raftfs.common.thread_pool import SERVER_THREADS, ThreadPool
 from raftfs.copying import backup
 from raftfs.errors import LeaseLost, RaftfsError
 from raftfs.models.sign_in import DeviceAuthorization
@@ -46,9 +47,8 @@ _path_numbers = itertools.count()
 class Trial:
     """One run of a scenario. ``path`` does not exist in the store, and ``local`` is an empty directory."""
 
-    def __init__(self, fs: AsyncClient, executor: CountingExecutor, local: Path, point: int) -> None:
+    def __init__(self, fs: AsyncClient, local: Path, point: int) -> None:
         self.fs = fs
-        self._executor = executor
         self.path = f"/trial-{next(_path_numbers)}"
         self.local = local
         self.cancellation = Cancellation(point)
@@ -62,7 +62,7 @@ class Trial:
     async def assert_no_late_local_changes(self) -> None:
         """A thread must not create or delete files once its call has ended, apart from hidden temporary ones."""
         before = set(self.local.rglob("[!.]*"))
-        await wait_until_empty(lambda: self._executor.jobs)
+        await wait_until_empty(busy_thread_pools)
         assert set(self.local.rglob("[!.]*")) == before
 
     def assert_only_whole_local_files(self) -> None:
@@ -515,16 +515,9 @@ async def requests(trial: Trial, name: str) -> None:
 # The test
 
 
-class CountingExecutor(ThreadPoolExecutor):
-    def __init__(self) -> None:
-        super().__init__()
-        self.jobs: set[Future[Any]] = set()
-
-    def submit(self, work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        job = super().submit(work, *args, **kwargs)
-        self.jobs.add(job)
-        job.add_done_callback(self.jobs.discard)
-        return job
+def busy_thread_pools() -> list[ThreadPool]:
+    pools = (CLIENT_THREADS.current(), SERVER_THREADS.current())
+    return [pool for pool in pools if pool is not None and pool.busy_threads]
 
 
 def open_descriptors(prefix: str) -> set[str]:
@@ -589,17 +582,15 @@ def cluster() -> Iterator[LocalCluster]:
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
 async def test_cancellation_at_each_suspension_point(cluster: LocalCluster, tmp_path: Path, scenario: Scenario) -> None:
-    executor = CountingExecutor()
-    asyncio.get_running_loop().set_default_executor(executor)
     async with AsyncClient(cluster.node_urls["n1"]) as fs:
         tasks = asyncio.all_tasks()
         files = open_descriptors("/")
         for point in itertools.count(1):
-            trial = Trial(fs, executor, tmp_path / str(point), point)
+            trial = Trial(fs, tmp_path / str(point), point)
             trial.local.mkdir()
             try:
                 await scenario(trial)
-                await wait_until_empty(lambda: [*asyncio.all_tasks() - tasks, *executor.jobs, *in_use_by(fs)])
+                await wait_until_empty(lambda: [*asyncio.all_tasks() - tasks, *busy_thread_pools(), *in_use_by(fs)])
                 assert open_descriptors("/") <= files
             except BaseException as error:
                 error.add_note(f"cancelled at point {point}")

@@ -188,6 +188,7 @@ class SimProcess:
 class SimLoop(asyncio.BaseEventLoop):
     """An event loop in virtual time. ``now_s`` is the global time, and ``time()`` is the calling process's time."""
 
+    simulates_threads = True  # ``to_thread`` then calls ``run_in_executor``
     _ready: deque[asyncio.Handle]
 
     def __init__(self) -> None:

@@ -23,7 +23,7 @@ from raftfs import limits
 from raftfs.common.contexts import fresh_context
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.addresses import in_the_clear
-from raftfs.common.outgoing.proxies import tls_proxy_for
+from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver, read_body
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
@@ -315,12 +315,15 @@ class IdentityProvider:
         method, may_use_proxy = "GET" if form is None else "POST", url.startswith("https://")
         connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=tls)
         try:
-            proxy = tls_proxy_for(URL(url)) if may_use_proxy else None
+            target = URL(url)
+            proxy = await to_thread(proxy_for, target) if may_use_proxy else None
+            if may_use_proxy and authorization is None:
+                target = await to_thread(with_netrc_credentials, target)
             async with (
                 asyncio.timeout(limits.PROVIDER_REQUEST_S_MAX),
-                aiohttp.ClientSession(connector=connector, trust_env=may_use_proxy, auto_decompress=False) as session,
+                aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
                 session.request(
-                    method, url, data=form, headers=headers, allow_redirects=False, proxy=proxy
+                    method, target, data=form, headers=headers, allow_redirects=False, proxy=proxy
                 ) as response,
             ):
                 body = await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)

@@ -1,0 +1,143 @@
+"""Threads of the operating system, and ways to wait for them, that also work in a program that gevent has patched.
+
+There, a ``threading.Thread`` is a greenlet. An event loop in it would seem to run in all other greenlets, stop whenever
+one of them computes, and keep running in a forked child. gevent may patch at any time, so nothing is decided at import.
+"""
+
+from __future__ import annotations
+
+import _thread
+import sys
+import threading
+from _queue import Empty, SimpleQueue  # gevent replaces the one in ``queue``
+from collections.abc import Callable
+from functools import partial
+from types import ModuleType
+from typing import Any, Final, Generic, TypeVar, cast
+
+T = TypeVar("T")
+
+
+def unpatched(module: ModuleType, name: str) -> Any:
+    """Return an attribute of a standard module as it was before gevent replaced it."""
+    get_original = getattr(sys.modules.get("gevent.monkey"), "get_original", None)
+    if get_original is None:
+        return getattr(module, name)
+    return get_original(module.__name__, name)
+
+
+def is_gevent_active() -> bool:
+    is_patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
+    return is_patched is not None and bool(is_patched("socket") or is_patched("threading"))
+
+
+def native_lock() -> threading.Lock:
+    """Return a lock that native threads can share with the program. Its holder must not switch to another greenlet."""
+    return cast("threading.Lock", unpatched(_thread, "allocate_lock")())
+
+
+def native_reentrant_lock() -> threading.RLock:
+    return cast("threading.RLock", unpatched(_thread, "RLock")())
+
+
+_local: Final = unpatched(_thread, "_local")()
+
+
+def thread_owner() -> object:
+    """Return the object that the current thread works for, or None on a thread of the program."""
+    return getattr(_local, "owner", None)
+
+
+def set_thread_owner(owner: object) -> None:
+    """Set the owner of the current thread, which each ``NativeThread`` that it starts inherits."""
+    _local.owner = owner
+
+
+class CannotStartThread(RuntimeError):
+    """The system's limit is reached, or the program is exiting: Python 3.12 starts no thread in ``atexit``."""
+
+
+class NativeThread:
+    """A daemon thread that starts at once. Raises CannotStartThread."""
+
+    def __init__(self, target: Callable[[], object], name: str) -> None:
+        self._thread: threading.Thread | None = None  # None under gevent
+        self._running = native_lock()
+        self._running.acquire()
+        if sys.is_finalizing():  # Python 3.11 would wait forever for the thread to start
+            raise CannotStartThread("the interpreter is shutting down")
+        arguments = (target, thread_owner())
+        try:
+            if is_gevent_active():
+                unpatched(_thread, "start_new_thread")(self._run, arguments)
+            else:
+                self._thread = threading.Thread(target=self._run, args=arguments, name=name, daemon=True)
+                self._thread.start()
+        except RuntimeError as error:
+            raise CannotStartThread(str(error)) from None
+
+    def _run(self, target: Callable[[], object], owner: object) -> None:
+        set_thread_owner(owner)
+        try:
+            target()
+        finally:
+            try:
+                if is_gevent_active():  # it gives each thread a hub, whose descriptors would outlive the thread
+                    sys.modules["gevent"].get_hub().destroy()
+            finally:
+                self._running.release()
+
+    def is_alive(self) -> bool:
+        return self._running.locked()
+
+    def join(self) -> None:
+        """Wait for the thread to end. This blocks all greenlets, so the thread must be about to end."""
+        if sys.is_finalizing():  # daemon threads no longer run
+            return
+        if self._thread is not None and not is_gevent_active():
+            self._thread.join()
+        else:
+            with self._running:
+                pass
+
+
+class Mailbox(Generic[T]):
+    """A queue from any thread to one receiver, which lets other greenlets run while it waits. It has no lock that a
+    KeyboardInterrupt could leave held."""
+
+    def __init__(self) -> None:
+        self._items = SimpleQueue[T]()
+        self._wake_greenlet: Callable[[], object] | None = None
+
+    @property
+    def is_empty(self) -> bool:
+        return self._items.empty()
+
+    def put(self, item: T) -> None:
+        self._items.put(item)
+        wake = self._wake_greenlet
+        if wake is not None:
+            wake()
+
+    def get(self, timeout_s: float) -> T:
+        """Return the next item. Raises TimeoutError."""
+        try:
+            if is_gevent_active():
+                return self._get_in_greenlet(timeout_s)
+            return self._items.get(timeout=timeout_s)
+        except Empty:
+            raise TimeoutError from None
+
+    def _get_in_greenlet(self, timeout_s: float) -> T:
+        gevent = sys.modules["gevent"]
+        hub = gevent.get_hub()
+        if gevent.getcurrent() is hub:  # a finalizer or a signal handler, which cannot switch
+            return self._items.get(timeout=timeout_s)
+        arrived = sys.modules["gevent.event"].Event()
+        self._wake_greenlet = partial(hub.loop.run_callback_threadsafe, arrived.set)
+        try:
+            while self._items.empty() and arrived.wait(timeout_s):
+                arrived.clear()
+        finally:
+            self._wake_greenlet = None
+        return self._items.get_nowait()

@@ -1,0 +1,14 @@
+"""Runs the workload in a process pool with the given start method, and then in the parent."""
+
+import multiprocessing
+import sys
+
+import workload
+
+if __name__ == "__main__":
+    multiprocessing.freeze_support()
+    with multiprocessing.get_context(sys.argv[1]).Pool(1) as pool:
+        pool.apply(workload.run)
+        pool.close()
+        pool.join()
+    print(workload.run())
