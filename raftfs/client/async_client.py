@@ -24,12 +24,12 @@ from raftfs.client.local import names as local_names
 from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.threads import to_thread
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 
 

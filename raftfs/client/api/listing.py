@@ -17,13 +17,13 @@ from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
 from raftfs.client.iterators import BatchIterator, flatten_batches
 from raftfs.client.local import modes
+from raftfs.client.threads import to_thread
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import (
     Forbidden,

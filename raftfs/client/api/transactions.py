@@ -26,11 +26,11 @@ from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange

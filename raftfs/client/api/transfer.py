@@ -23,10 +23,9 @@ from raftfs.client.http.download import Download
 from raftfs.client.local import modes, temporary_files
 from raftfs.client.local.files import DownloadTarget, DownloadTargetOpener, MayReplace, flush_downloads, write_all
 from raftfs.client.local.stored_links import is_created_link
-from raftfs.client.threads import run_in_thread
+from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AlreadyExists,
     Conflict,

@@ -21,7 +21,7 @@ from raftfs.client.api.file_objects.open_files import AsyncWriter
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
-from raftfs.common.thread_pool import to_thread
+from raftfs.client.threads import to_thread
 from raftfs.errors import RaftfsError
 from raftfs.models import Entry
 

@@ -25,8 +25,8 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
 from raftfs.client.local.files import open_existing_unbuffered
+from raftfs.client.threads import to_thread
 from raftfs.common.disk import portability
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
 

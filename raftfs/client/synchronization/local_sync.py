@@ -39,7 +39,7 @@ from raftfs.client.local.names import ancestor_paths
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, LocalUpdateGuard, unchanged_condition
-from raftfs.client.threads import run_in_thread
+from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import (
     HAS_EXECUTABLE_BIT,
@@ -49,7 +49,6 @@ from raftfs.common.disk.file_attributes import (
     read_attributes,
 )
 from raftfs.common.revisions import StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     Conflict,
     DirectoryNotEmpty,

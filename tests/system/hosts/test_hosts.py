@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -18,6 +19,7 @@ from tests.support.repository import ROOT
 from tests.system.hosts.conftest import PROGRAMS, Launcher
 
 GUNICORN = "gunicorn --bind unix:http --log-level warning --timeout 240 --graceful-timeout 240"
+UNCLOSED_LISTENER = re.compile(r".*unclosed .*laddr=http>\n(.*\n)?.*Enable tracemalloc.*\n")  # gunicorn's
 UVICORN = "uvicorn --uds http --log-level warning --lifespan off"
 WEB_SERVERS = {
     "gunicorn-sync": f"{GUNICORN} web:wsgi",
@@ -49,7 +51,7 @@ def serving(launcher: Launcher, command: str, stop: signal.Signals) -> Iterator[
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
         print(log.read_text())
-    assert log.read_text() == ""
+    assert UNCLOSED_LISTENER.sub("", log.read_text()) == ""
 
 
 @pytest.mark.parametrize("name", WEB_SERVERS)

@@ -24,9 +24,8 @@ from raftfs.client.http.uploading.upload_records import find_or_create_upload
 from raftfs.client.local import durability, modes
 from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
-from raftfs.client.threads import open_in_thread, run_in_thread
+from raftfs.client.threads import open_in_thread, run_in_thread, to_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry

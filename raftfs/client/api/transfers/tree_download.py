@@ -19,10 +19,9 @@ from raftfs.client.local import durability, modes, stored_links, temporary_files
 from raftfs.client.local.files import MayReplace
 from raftfs.client.local.names import ancestor_paths, find_name_collisions, safe_local_path
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
-from raftfs.client.threads import run_in_thread
+from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.models import Consistency, Entry
 

@@ -19,8 +19,8 @@ from raftfs.client.api.transfers.links import upload_link
 from raftfs.client.http.encoding import Ack
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import is_stored_link
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
-from raftfs.common.thread_pool import to_thread
 from raftfs.common.wording import plural
 from raftfs.errors import AlreadyExists, Forbidden
 

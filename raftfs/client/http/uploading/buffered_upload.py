@@ -22,8 +22,8 @@ from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads, send_staging_request
 from raftfs.client.http.uploading.upload_patches import PatchLog
+from raftfs.client.threads import to_thread
 from raftfs.common.protocol.upload_names import Owner
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable, UploadNotFound
 
 _NO_CONTENT: Final = frozenset({204})

@@ -20,9 +20,9 @@ from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.local.stored_links import read_link
 from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, LINK_MARK, SyncedFile, VolumeIdentity
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.disk.mounts import read_mounts
-from raftfs.common.thread_pool import to_thread
 
 _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
 

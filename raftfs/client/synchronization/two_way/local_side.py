@@ -11,8 +11,7 @@ from raftfs.client.synchronization.two_way.context import RunContext, is_disk_fu
 from raftfs.client.synchronization.two_way.downloads import download_files
 from raftfs.client.synchronization.two_way.local_changes import LocalChangeApplier
 from raftfs.client.synchronization.two_way.side import Side
-from raftfs.client.threads import run_in_thread
-from raftfs.common.thread_pool import to_thread
+from raftfs.client.threads import run_in_thread, to_thread
 
 
 class LocalSide(Side):

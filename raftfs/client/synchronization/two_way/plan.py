@@ -23,9 +23,9 @@ from raftfs.client.synchronization.two_way.record import (
     whole_file_digest,
     without_executable_mark,
 )
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import is_executable
-from raftfs.common.thread_pool import to_thread
 
 _PAGE_BYTES: Final = 4096
 

@@ -20,9 +20,9 @@ from raftfs.client.api.store import StoreCalls
 from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote_tree
 from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
 

@@ -26,9 +26,8 @@ from raftfs.client.synchronization.two_way.record import SyncRecord
 from raftfs.client.synchronization.two_way.remote_side import RemoteSide
 from raftfs.client.synchronization.two_way.rollback import SyncRecordValidator
 from raftfs.client.synchronization.two_way.trash import LocalTrash
-from raftfs.client.threads import run_in_thread
+from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common.disk.user_state import locked_state_file
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
 from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
 

@@ -16,10 +16,10 @@ from raftfs.client.progress import Tally
 from raftfs.client.synchronization.two_way.context import RunContext
 from raftfs.client.synchronization.two_way.folder import fingerprint_unless_recent
 from raftfs.client.synchronization.two_way.record import EXECUTABLE_MARK, SyncedFile
+from raftfs.client.threads import to_thread
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import execution_changes, is_executable, metadata_for_stat
 from raftfs.common.revisions import FileRevision
-from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Forbidden, InvalidPath, NotFound, ObjectLocked, TooLarge
 
 ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
