@@ -147,3 +147,9 @@ def test_neither_one_slow_read_nor_a_slightly_faster_follower_displaces_the_lead
 def test_near_followers_of_a_distant_leader_get_one_read_each() -> None:
     ranking = MemberRanking({"leader": 0.001, "a": 0.001, "b": 0.001}, "leader")
     assert _simulate_reads(ranking, {"leader": 0.15, "a": 0.3, "b": 0.3}, 20) == {"leader": 18, "a": 1, "b": 1}
+
+
+def test_slow_first_contact_does_not_displace_the_leader() -> None:
+    ranking = MemberRanking({"leader": 0.2, "follower": 0.001}, "leader")
+    _simulate_reads(ranking, {"leader": 0.2, "follower": 0.05}, 1)
+    assert _simulate_reads(ranking, {"leader": 0.002, "follower": 0.05}, 40)["leader"] == 39

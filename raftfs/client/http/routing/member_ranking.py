@@ -29,6 +29,9 @@ class MemberRanking:
         return f"<MemberRanking of {', '.join(sorted(self._samples_s, key=self._score))}>"
 
     def choose(self) -> str:
+        # A single slow sample, such as the first read on a new connection, would displace it for hundreds of reads.
+        if self._preferred in self._samples_s and len(self._samples_s[self._preferred]) < _SAMPLES:
+            return self._preferred
         for url, retrial_s in self._retrial_s.items():
             if retrial_s < self._spent_s:
                 self._postpone_retrial(url)
