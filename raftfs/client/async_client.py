@@ -46,7 +46,8 @@ class AsyncClient(FileTransferMixin, Namespaces):
       progress for this long. Replication between members counts as progress while the call waits for it. If you
       set neither, and no endpoint has ever responded to this process, a call raises Unavailable after about 3 seconds.
     - ``attempt_s``: the inactivity timeout of a single attempt in seconds, after which the client retries. A read waits
-      for up to two thirds of its remaining time as long as its server responds to health probes.
+      for up to two thirds of its remaining time as long as its server responds to health probes. A call with a
+      short timeout leaves a stalled server sooner, if there is another one.
     - ``connect_s``: the timeout for opening a connection, in seconds.
     - ``ca``, ``cert``, ``key``: PEM files for ``https`` endpoints. ``ca`` is the certificate authority used to verify
       the server; None uses the system's trust store. ``cert`` is a client certificate, for servers that require one,

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})
 _OK_OR_PARTIAL = frozenset({200, 206})
+_SILENCE_FRACTION = 1 / 3  # of a call's timeout
 _MODE_HEADER = istr(f"Raftfs-Meta-{MODE}")
 
 
@@ -60,7 +61,8 @@ class Download:
     """A download of the bytes from ``start`` to ``stop`` of one file version. Iterate once, or stop with ``aclose``.
 
     With ``use_permit``, a large download counts toward the client's limit on concurrent downloads. Do not set it for a
-    file that a program reads at its own pace, which would keep other downloads waiting.
+    file that a program reads at its own pace, which would keep other downloads waiting. ``timeout_s`` is that of the
+    call, within which a stalled download must move to another server.
     """
 
     def __init__(
@@ -72,7 +74,12 @@ class Download:
         response: NodeResponse | None = None,
         *,
         use_permit: bool = False,
+        timeout_s: float | None = None,
     ) -> None:
+        self._timeout_s = timeout_s
+        self._silence_s = transport.options.attempt_s
+        if timeout_s is not None:
+            self._silence_s = min(self._silence_s, timeout_s * _SILENCE_FRACTION)
         self._transport = transport
         self._response = response
         self._needs_permit = use_permit and stop - start > limits.CLIENT_BLOCK_BYTES
@@ -171,11 +178,12 @@ class Download:
         if self._response is None:
             self._response = await self._request_remaining_bytes(self._position)
         try:
-            async with asyncio.timeout(self._transport.options.attempt_s):
+            async with asyncio.timeout(self._silence_s):
                 piece = await read_next_body_bytes(self._response)
             reason = "the response body was truncated"
         except TimeoutError:
             piece, reason = b"", "timed out waiting for data"
+            self._silence_s = self._transport.options.attempt_s  # the cluster may only be slow
         except (aiohttp.ClientError, OSError) as error:
             piece, reason = b"", str(error)
         if not piece:
@@ -207,7 +215,9 @@ class Download:
 
         query = {**pinned.query, "revision": str(pinned.revision)}
         headers = {"Range": f"bytes={position}-{self.stop - 1}"}
-        request = Request("GET", pinned.target, _PARTIAL_CONTENT, query=query, headers=headers)
+        request = Request(
+            "GET", pinned.target, _PARTIAL_CONTENT, query=query, headers=headers, timeout_s=self._timeout_s
+        )
         return await self._transport.send(request, check)
 
     async def aclose(self) -> None:
@@ -294,7 +304,7 @@ def _download_from_response(transport: Transport, request: Request, response: No
         start, stop = 0, responses.parse_int_header(response.headers, "Content-Length", url)
         size = stop
     pinned = _version_from_headers(request.target, request.query, size, response.headers, url)
-    return Download(transport, pinned, start, stop, response, use_permit=True)
+    return Download(transport, pinned, start, stop, response, use_permit=True, timeout_s=request.timeout_s)
 
 
 def _version_from_headers(

@@ -154,10 +154,13 @@ class MultiplexedTransport(Transport):
         key = sent.pop("Idempotency-Key", "") if direct and connection is not None and connection.supports_raw else ""
         if not request.is_transfer or request.timeout_s is not None:
             sent["Raftfs-Timeout"] = self._timeout_header_value(deadline, mutation=request.mutation)
-        idle_s = self._idle_timeout_s(request, direct=direct)
+        idle_s = self._idle_timeout_s(request, deadline, direct=direct)
         timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
-            with self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend):
+            with (
+                self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend),
+                self._abandon_if_stalled(request, endpoint, idle_s, deadline, timeout.expire),
+            ):
                 if pending is not None:
                     response = await pending.wait(timeout)
                 elif connection is not None:

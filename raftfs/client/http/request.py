@@ -75,6 +75,13 @@ class Request:
         return not self.is_transfer and not self.target.startswith("/v1/transactions")
 
     @property
+    def is_renewal(self) -> bool:
+        """True if the request keeps a lease or an upload from expiring."""
+        if self.method == "HEAD":
+            return "peek" in self.query and self.target.startswith("/v1/uploads/")
+        return self.method == "PATCH" and self.target.startswith("/v1/leases/")
+
+    @property
     def may_write_chunks(self) -> bool:
         """True for a write whose data may have to be replicated to the members as chunks."""
         size = 0 if self.body is None else self.body.size

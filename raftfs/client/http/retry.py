@@ -10,6 +10,8 @@ from raftfs import limits
 from raftfs.common.outgoing.retry_rule import AttemptClassification, RetryDecision, decide_retry
 from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
 
+_LAST_ATTEMPT_S_MIN: Final = 1.0
+
 UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default=None)
 """Set by a caller with its own timeout: a list that receives the latest reason a server gave for being unavailable."""
 
@@ -20,7 +22,8 @@ class CallDeadline:
     def __init__(self, *, total_s: float | None, idle_s: float, now_s: float) -> None:
         self.is_fixed = total_s is not None
         self._idle_s = idle_s
-        self.end_s = now_s + (idle_s if total_s is None else total_s)
+        self.length_s = idle_s if total_s is None else total_s
+        self.end_s = now_s + self.length_s
 
     def record_progress(self, now_s: float) -> None:
         """Restart a transfer's inactivity timeout. A fixed deadline does not change."""
@@ -102,6 +105,13 @@ class RetryState:
         delay_s = max(longest * self._rng.uniform(0.5, 1.0), self._retry_after_s)
         self._retry_after_s = 0.0
         return delay_s
+
+    def least_attempt_s(self, deadline: CallDeadline) -> float:
+        """Return the time that must be left for another attempt. A hasty one would probably be cut off, and so turn the
+        rejection of a write into an unknown outcome."""
+        if self._is_mutation and self._server_reason and not self.maybe_applied:
+            return min(_LAST_ATTEMPT_S_MIN, deadline.length_s / 4)
+        return 0.0
 
     @property
     def is_exhausted(self) -> bool:

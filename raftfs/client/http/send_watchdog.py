@@ -48,6 +48,11 @@ class IdleWatchdog:
         if not self._awaits_producer:
             self._reschedule(min(max(until_s, self.last_progress_s + self._idle_s), self._deadline.end_s))
 
+    def expire(self) -> None:
+        """Cancel the attempt now, as if it had timed out."""
+        self._reschedule(self._loop.time())
+        self._is_active = False  # nothing postpones that any more
+
     def pause_for_producer(self) -> None:
         """Suspend the idle timeout while the caller produces data. A fixed deadline still applies."""
         self._awaits_producer = True

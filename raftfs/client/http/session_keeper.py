@@ -69,7 +69,7 @@ class SessionKeeper:
             return
         self._due_s = time.monotonic() + limits.SESSION_RENEW_RETRY_S
         with suppress(RaftfsError):
-            await self.replace(self.token, fetch, min(timeout_s, limits.SESSION_RENEW_S_MAX))
+            await self.replace(self.token, fetch, min(timeout_s / 2, limits.SESSION_RENEW_S_MAX))
 
     async def replace(self, old: str | None, fetch: Fetch, timeout_s: float) -> bool:
         """Get a token in place of ``old``, and return True if there is another one. Raises the error of the sign-in."""

@@ -44,6 +44,7 @@ from raftfs.client.http.routing.endpoints import (
     classify_endpoint_response,
 )
 from raftfs.client.http.routing.failover import Failover
+from raftfs.client.http.routing.stall_watch import StallWatch
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper, uses_session
 from raftfs.client.http.write_buffers import WriteBufferPool
@@ -85,6 +86,9 @@ from raftfs.models import LeaderStatus
 T = TypeVar("T")
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
 _NOT_SENT: Final = classify_no_response(connected=False, sent=False)
+_ATTEMPT_FRACTION: Final = 2 / 3  # of a call's timeout, if there is another endpoint
+_LOCKING_ROUTES: Final = ("/v1/leases", "/v1/waiters/", "/v1/locks", "/v1/delegations")
+_NO_WATCH: Final = contextlib.nullcontext()
 # Servers reject a lease on the first two, and a caller who signs in has no permission for the lease yet.
 _ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader", "/v1/session", "/v1/providers")
 orphaned_connections: list[object] = []
@@ -153,7 +157,7 @@ class Transport:
         if request.pending is not None and not request.pending.is_claimed:
             member_url: str | None = request.pending.node
         else:
-            member_url = await self._router.choose_member_url(request, failover.url)
+            member_url = await self._router.choose_member_url(request, failover.url, deadline.length_s)
         while deadline.left_s(loop.time()) > 0:
             failover.refresh_if_due()
             endpoint, sent_s = member_url or failover.url, time.monotonic()
@@ -190,7 +194,8 @@ class Transport:
                 raise retries.final_error(last) from last.__cause__
             delay_s = retries.next_delay_s()
             can_replay = request.body is None or request.body.can_replay
-            repeatable = can_replay and not retries.is_exhausted and delay_s < deadline.left_s(loop.time())
+            has_time = delay_s + retries.least_attempt_s(deadline) < deadline.left_s(loop.time())
+            repeatable = can_replay and not retries.is_exhausted and has_time
             if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
                 retries.give_up(last)
             failover.record_failure(endpoint, failed_urls)
@@ -329,21 +334,28 @@ class Transport:
         long_body = body is not None
         self.get_session(long_body=long_body)
         limiter = self._limiter_for(request, long_body=long_body)
-        idle_s = self._idle_timeout_s(request, direct=direct)
+        idle_s = self._idle_timeout_s(request, deadline, direct=direct)
         watchdog = IdleWatchdog(idle_s, deadline, limiter)
         if body is not None:
             data = sender = BodySender(body, watchdog, start)
             if start and body.size is not None:
                 headers = {**headers, "Content-Length": str(body.size - start)}
+        is_queued = limiter.is_exhausted
         await limiter.acquire(deadline)
+        if is_queued and request.is_renewal and endpoint != self.failover.url:
+            limiter.release()  # the renewals of many leases have no time to find that out one after another
+            raise AttemptFailure(Unavailable(f"earlier requests to {endpoint} have failed"), _NOT_SENT)
         if not request.is_transfer or request.timeout_s is not None:
             headers = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
         try:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._extend_timeout_while_alive(
-                        request, endpoint, idle_s, deadline, watchdog.extend, watchdog
+                    with (
+                        self._extend_timeout_while_alive(
+                            request, endpoint, idle_s, deadline, watchdog.extend, watchdog
+                        ),
+                        self._abandon_if_stalled(request, endpoint, idle_s, deadline, watchdog.expire, watchdog),
                     ):
                         response = await self._send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
@@ -374,17 +386,52 @@ class Transport:
     def _limiter_for(self, request: Request, *, long_body: bool) -> ConnectionLimiter:
         if request.is_probe:
             return self._probe_limiter
-        return self._held_limiter if request.is_held else self._limiters[long_body]
+        if request.is_held:
+            return self._held_limiter
+        if request.is_renewal:
+            return self._renewal_limiter
+        if request.target.startswith(_LOCKING_ROUTES):
+            return self._locking_limiter
+        return self._limiters[long_body]
 
     def _has_long_body(self, response: NodeResponse) -> bool:
         """Return True if the body may take long to read, as for a watch or a large file."""
         return response.content_length is None or response.content_length > self._read_buffer_bytes
 
-    def _idle_timeout_s(self, request: Request, *, direct: bool) -> float:
-        if not direct:
+    def _attempt_limit_s(self, deadline: CallDeadline) -> float:
+        """Leave time for another endpoint, because a request can hang at a server that passes its probes."""
+        if len(self.options.endpoints) == 1:
             return self.options.attempt_s
+        return min(self.options.attempt_s, deadline.length_s * _ATTEMPT_FRACTION)
+
+    def _idle_timeout_s(self, request: Request, deadline: CallDeadline, *, direct: bool) -> float:
+        limit_s = self._attempt_limit_s(deadline)
+        if not direct:
+            return limit_s
         max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
-        return min(self.options.attempt_s, self._load.adjusted_timeout_s(max_s))
+        return min(limit_s, self._load.adjusted_timeout_s(max_s))
+
+    def _abandon_if_stalled(
+        self,
+        request: Request,
+        endpoint: str,
+        idle_s: float,
+        deadline: CallDeadline,
+        abandon: Callable[[], None],
+        watchdog: IdleWatchdog | None = None,
+    ) -> contextlib.AbstractContextManager[None]:
+        """Return a ``StallWatch`` if the attempt's timeout would leave too little time for another server."""
+        left_s = deadline.left_s(asyncio.get_running_loop().time())
+        servers = self.failover.members.urls
+        if idle_s < left_s / 2 or servers == (endpoint,):
+            return _NO_WATCH
+        if request.body is not None and not request.body.can_replay:
+            return _NO_WATCH
+
+        def moved_s() -> float:
+            return 0.0 if watchdog is None else watchdog.last_progress_s
+
+        return StallWatch(self._liveness, endpoint, servers, left_s, abandon, moved_s)
 
     def _extend_timeout_while_alive(
         self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
@@ -490,7 +537,7 @@ class Transport:
     def _timeout_header_value(self, deadline: CallDeadline, *, mutation: bool) -> str:
         """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
         A single attempt of a read may use all of the call's remaining time."""
-        max_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
+        max_s = self._attempt_limit_s(deadline) if mutation else limits.REQUEST_DEADLINE_S_MAX
         left_s = min(deadline.left_s(asyncio.get_running_loop().time()), max_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
@@ -535,14 +582,16 @@ class Transport:
                 sock.close()
 
     def _reset_loop_state(self) -> None:
-        """Create the connection limiters. Large transfers and held requests have their own, so that small requests,
-        such as the renewal of a lease, never wait for them."""
+        """Create the connection limiters. Large transfers and held requests have their own, so that small requests
+        never wait for them. Locks wait for no file operations, and renewals only for other renewals."""
         self._limiters = {
             False: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX),
             True: ConnectionLimiter(self._transfers_max),
         }
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._held_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self._locking_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self._renewal_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self._probe_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self.held_request_permits = asyncio.Semaphore(limits.CLIENT_CONNECTIONS_MAX)
         self.write_buffers = WriteBufferPool()

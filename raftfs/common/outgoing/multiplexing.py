@@ -60,20 +60,28 @@ def resolve_future(future: asyncio.Future[FramedResponse], result: FramedRespons
 class ResponseDeadline:
     """A timeout for a response future, extensible up to ``latest_s``. Five times cheaper than ``asyncio.timeout``."""
 
-    __slots__ = ("_expires_s", "_latest_s", "_timer")
+    __slots__ = ("_expires_s", "_future", "_latest_s", "_timer")
 
     def __init__(self, expires_s: float, latest_s: float) -> None:
         self._expires_s, self._latest_s = expires_s, latest_s
         self._timer: asyncio.TimerHandle | None = None
+        self._future: asyncio.Future[FramedResponse] | None = None
+
+    def expire(self) -> None:
+        """Fail the future now, as if the deadline had passed."""
+        if self._future is not None:
+            resolve_future(self._future, TimeoutError())
 
     def extend(self, until_s: float) -> None:
         self._expires_s = min(until_s, self._latest_s)
 
     def start(self, future: asyncio.Future[FramedResponse]) -> None:
         """Fail ``future`` with a TimeoutError at the deadline."""
+        self._future = future
         self._timer = future.get_loop().call_at(self._expires_s, self._expire, future, self._expires_s)
 
     def stop(self) -> None:
+        self._future = None
         if self._timer is not None:
             self._timer.cancel()
 

@@ -12,6 +12,8 @@ from aiohttp import web
 from raftfs import AsyncClient, errors
 from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
 from raftfs.client.http.retry import CallDeadline
+from raftfs.client.http.uploading.private_uploads import Renewer
+from raftfs.common.protocol.upload_names import Owner
 from raftfs.limits import CLIENT_BLOCK_BYTES, CLIENT_CONNECTIONS_MAX
 from tests.support.scripted_server import ScriptedServer, content, drop, entry, read_body
 
@@ -71,6 +73,22 @@ async def test_waiting_calls_get_connections_in_fifo_order(scripted: ScriptedSer
         assert paths[CLIENT_CONNECTIONS_MAX:] == [f"/{CLIENT_CONNECTIONS_MAX + one}" for one in range(number)]
         gates.release(number)
     assert (await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX + 5))[-1] == f"/{CLIENT_CONNECTIONS_MAX + 4}"
+    await _cancel_all(tasks)
+
+
+async def test_renewals_and_locks_do_not_wait_behind_writes(scripted: ScriptedServer, patient: AsyncClient) -> None:
+    gates = GatedResponder(scripted)
+    scripted.play(gates.step)
+    count = CLIENT_CONNECTIONS_MAX + 1
+    tasks = [asyncio.create_task(patient.write(f"/{number}", b"x")) for number in range(count)]
+    tasks += [asyncio.create_task(patient.leases.release(f"/{number}")) for number in range(count)]
+    uploads = Renewer(patient._transport, Owner.make(1))
+    async with asyncio.timeout(60):
+        await gates.wait_for_requests(2 * CLIENT_CONNECTIONS_MAX)
+        tasks.append(asyncio.create_task(patient.leases.renew("/job", 1)))
+        uploads.start()
+        await gates.wait_for_requests(2 * CLIENT_CONNECTIONS_MAX + 2)
+    assert {seen.method for seen in scripted.seen[-2:]} == {"PATCH", "HEAD"}
     await _cancel_all(tasks)
 
 

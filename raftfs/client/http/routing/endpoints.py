@@ -12,6 +12,7 @@ import math
 import re
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final, Literal, TypeAlias
 
 from yarl import URL
@@ -64,6 +65,7 @@ async def check_endpoint_path(endpoint: str, probe: Callable[[str], Awaitable[Ur
 
 
 _CLOSED_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
+_DISCOVERY_FRACTION: Final = 1 / 3  # of a call's timeout
 _DIRECT_READS: Final = "/v1/files/"
 _DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 
@@ -87,13 +89,15 @@ class DirectRouter:
     def __repr__(self) -> str:
         return f"<DirectRouter, writes to {self._leader_url}, reads from {self._rankings.get(False)}>"
 
-    async def choose_member_url(self, request: Request, endpoint: str) -> str | None:
-        """Return the URL of the member to try first, or None to use ``endpoint``."""
+    async def choose_member_url(self, request: Request, endpoint: str, timeout_s: float) -> str | None:
+        """Return the URL of the member to try first, or None to use ``endpoint``. ``timeout_s`` is the call's."""
         if not (self._options.direct and can_route_directly(request)):
             return None
         self._requests += 1
         if self._should_discover_members(request):
-            await self._discover_members(endpoint)
+            with suppress(TimeoutError):  # a frozen server must not take the time of the request itself
+                async with asyncio.timeout(min(timeout_s, self._options.deadline_s) * _DISCOVERY_FRACTION):
+                    await self._discover_members(endpoint)
         if request.mutation or (self._leader_reads and not _accepts_stale_data(request)):
             return self._leader_url
         ranking = self._rankings.get(_accepts_stale_data(request))

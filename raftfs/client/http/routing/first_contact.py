@@ -22,6 +22,10 @@ def record_response(url: str) -> None:
     _responded.add(url)
 
 
+def has_any_responded(urls: Collection[str]) -> bool:
+    return not _responded.isdisjoint(urls)
+
+
 class FirstContact:
     """Tracks the failures of one call to ``endpoints``, which began at ``start_s``."""
 
@@ -52,7 +56,7 @@ class FirstContact:
             self._dropped += 1
 
     def _should_give_up(self, now_s: float, *, maybe_applied: bool) -> bool:
-        if self._has_found_server or not _responded.isdisjoint(self._endpoints):
+        if self._has_found_server or has_any_responded(self._endpoints):
             return False
         if maybe_applied and self._unreachable:  # a server may have crashed, and will know the write's outcome
             return False
