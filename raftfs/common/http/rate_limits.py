@@ -76,11 +76,14 @@ class AddressRateLimiter:
         self._requests_per_s = requests_per_s
         self._limiter = RateLimiter(ADDRESSES_COUNTED_MAX, None if worker is None else worker.group.address_rates)
 
-    def count(self, address: str) -> None:
-        """Count a request from ``address``. Raises TooManyRequests."""
+    def count(self, address: str, *, is_renewal: bool = False) -> None:
+        """Count a request from ``address``. Renewals have an allowance of their own. Raises TooManyRequests."""
         if self._requests_per_s:
             now_s = asyncio.get_running_loop().time()
-            self._limiter.take(_rate_limit_key(address), address, self._requests_per_s, now_s)
+            key = _rate_limit_key(address)
+            if is_renewal:
+                key += " renewals"
+            self._limiter.take(key, address, self._requests_per_s, now_s)
 
 
 def _rate_limit_key(address: str) -> str:

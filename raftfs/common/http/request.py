@@ -266,6 +266,8 @@ class Request(msgspec.Struct, eq=False):
             route = ROUTES.get(self.route)  # the gateways' routes are not in this table
             if route is not None and route.held:  # waiters must not use up the share that renews the lease
                 owner = f"held for {owner}"
+            elif self.is_renewal:  # nor must transfers
+                owner = f"renewals of {owner}"
             self.shares.acquire(owner)
             self.share_owner = owner
 
@@ -273,6 +275,11 @@ class Request(msgspec.Struct, eq=False):
         if self.share_owner and self.shares is not None:
             self.shares.release(self.share_owner)
             self.share_owner = ""
+
+    @property
+    def is_renewal(self) -> bool:
+        """True if the request keeps a lease or an upload from expiring."""
+        return (self.route == "lease" and self.method == "PATCH") or (self.route == "upload" and self.is_head)
 
     def hop_count(self) -> int:
         """Return the number of forwarders that the request has passed through. Raises InvalidRequest."""

@@ -251,7 +251,7 @@ class FakeConsensus:
         self.rejoin_reason: str | None = None
         self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
-    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0) -> Result:
+    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> Result:
         # Do not await before the append: commands must enter the log in call order.
         if not self.is_leader:
             raise NotLeader(f"{self._me} is not the leader", outcome="not_applied")

@@ -19,6 +19,8 @@ class WebdavAdmissionPolicy:
     def classify(self, method: str, target: str, size: int | None) -> RequestClass | None:
         if method in ("GET", "HEAD") and target in _UNQUEUED_TARGETS:
             return None
+        if method == "LOCK" and size == 0:  # a delayed refresh loses its lock
+            return None
         if method in ("PUT", "DELETE"):
             return class_of_upload(size)
         return _CLASSES.get(method, RequestClass.OTHER)

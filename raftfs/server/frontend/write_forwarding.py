@@ -354,6 +354,10 @@ class ForwardedWrite:
         if self._data is not None:
             pending, self._pending = self._pending, None
             self._was_connected = pending is not None
+            if request.is_renewal:  # a frame would wait behind all earlier ones
+                return await self._upstream.send(
+                    leader, request.method, request.target, headers, self._data, on_connected=self._on_connected
+                )
             return await self._upstream.send_prefer_multiplexed(
                 leader, request.method, request.target, headers, self._data, self._on_connected,
                 None if pending is None else pending.response,

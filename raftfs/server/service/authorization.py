@@ -287,16 +287,19 @@ class AccessControl:
         self._expiries_ms: dict[int, float] = {}  # likewise, by token id; they include the parents of dependent keys
         self._tokens_version, self._cached_version = tokens_version, 0
 
-    def acting_as(self, caller: Caller, *, counted: bool = True) -> AbstractContextManager[None]:
-        """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
+    def acting_as(
+        self, caller: Caller, *, counted: bool = True, is_renewal: bool = False
+    ) -> AbstractContextManager[None]:
+        """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests).
+        Renewals have an allowance of their own, so that the caller's other requests cannot cost it a lease."""
         self.note_use(caller)
         if counted:
-            self._count_request(caller)
+            self._count_request(caller, is_renewal=is_renewal)
         return _CallerScope(caller)
 
-    def _count_request(self, caller: Caller) -> None:
+    def _count_request(self, caller: Caller, *, is_renewal: bool = False) -> None:
         for name, per_s in caller.rate_limits():
-            self._rates.take((name, per_s), name, per_s, self._clock.monotonic())
+            self._rates.take((name, per_s, is_renewal), name, per_s, self._clock.monotonic())
 
     def note_use(self, caller: Caller | None) -> None:
         if caller is not None and caller.token:

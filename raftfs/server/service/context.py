@@ -34,9 +34,10 @@ class ConsensusPort(Protocol):
     """The replicated log, as documented in :class:`raftfs.server.consensus.Consensus`. Commands enter the log in the
     order of the calls to ``propose``."""
 
-    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0) -> Any:
+    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> Any:
         """Replicate a command and return its result on this node. Raises NotLeader, Unavailable or Overloaded (not
-        applied), or UnknownOutcome (maybe applied). ``weight``: see ``command_weights``."""
+        applied), or UnknownOutcome (maybe applied). ``weight``: see ``command_weights``. ``is_urgent``: it overtakes
+        the commands that are not in the log yet."""
 
     def propose_nowait(self, command: bytes, *, timeout_s: float, weight: int = 0) -> asyncio.Future[Any]:
         """Like ``propose``, but return a future. If this call itself raises, nothing was proposed. The result may

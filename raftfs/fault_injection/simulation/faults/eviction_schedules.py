@@ -149,9 +149,9 @@ class EvictionScenarios:
         service = self._leader().service
         consensus = service.context.consensus
 
-        async def propose_late(command: bytes, *, timeout_s: float, weight: int) -> Any:
+        async def propose_late(command: bytes, **options: Any) -> Any:
             await asyncio.sleep(5 * service.context.config.chunk_grace_s)
-            return await consensus.propose(command, timeout_s=timeout_s, weight=weight)
+            return await consensus.propose(command, **options)
 
         override(service.proposer, _consensus=OverridingProxy(consensus, propose=propose_late))
         await self._write_file()

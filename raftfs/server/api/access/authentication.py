@@ -111,7 +111,7 @@ class Authenticator:
             client.address = request.headers.get(header_names.CLIENT, client.address)
         # A member has already counted the requests that it forwards.
         if not members and not (trusted and request.has_parameter("peek")):
-            self._rate_limiter.count(client.address)
+            self._rate_limiter.count(client.address, is_renewal=request.is_renewal)
         return members, trusted
 
     async def _identify_caller(self, request: Request, header: str | None) -> Caller | None:
@@ -172,7 +172,7 @@ async def run_as_caller(
 ) -> Response:
     """Run a handler with the caller's permissions and rate limit."""
     # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
-    with access.acting_as(caller, counted=not request.has_parameter("peek")):
+    with access.acting_as(caller, counted=not request.has_parameter("peek"), is_renewal=request.is_renewal):
         try:
             await _require_route_access(access, caller, request)
             response = await handler(request)

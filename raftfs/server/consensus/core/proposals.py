@@ -44,6 +44,7 @@ class ProposalQueue:
         self._append = append
         self._waiting: deque[_Proposal] = deque()  # not in the log yet
         self._waiting_bytes = 0  # total size of their commands
+        self._urgent_count = 0  # the first this many of ``_waiting`` are urgent
         # index → [(term, proposals of that entry)]. An index has several entries if this node lost the leadership and
         # regained it. Which of them is in the log is known only when the index is applied.
         self._in_log: dict[int, list[tuple[int, list[_Proposal]]]] = {}
@@ -62,11 +63,14 @@ class ProposalQueue:
         """Whether any proposal has not been appended to the log yet."""
         return bool(self._waiting)
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
+    async def submit(
+        self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0, is_urgent: bool = False
+    ) -> Any:
         """Queue a command, call ``wake`` (which must trigger ``append_queued_to_log``), and return the result once
         applied. Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome.
-        ``weight``: how long it may take to apply. An entry's weights add up to at most BATCH_WEIGHT_POINTS_MAX."""
-        return await self.begin(command, wake, timeout_s=timeout_s, weight=weight)
+        ``weight``: how long it may take to apply. An entry's weights add up to at most BATCH_WEIGHT_POINTS_MAX.
+        ``is_urgent``: a small command that overtakes the queued ones, and is accepted even if their queue is full."""
+        return await self.begin(command, wake, timeout_s=timeout_s, weight=weight, is_urgent=is_urgent)
 
     def begin(
         self,
@@ -76,19 +80,29 @@ class ProposalQueue:
         timeout_s: float,
         weight: int = 0,
         is_deferrable: bool = False,
+        is_urgent: bool = False,
     ) -> asyncio.Future[Any]:
         """Like ``submit``, but return a future for the result, so that the caller needs no task. Raises Overloaded."""
         if (loop := self._loop) is None:
             loop = self._loop = asyncio.get_running_loop()  # cached: each call costs a getpid system call
         now_s = loop.time()
-        if (
-            len(self._waiting) + self._in_log_count >= limits.PROPOSALS_WAITING_MAX
-            or self._waiting_bytes + len(command) > limits.PROPOSALS_WAITING_BYTES_MAX
-        ):
+        if is_urgent:
+            is_full = self._urgent_count >= limits.PROPOSALS_WAITING_MAX
+        else:
+            is_full = (
+                len(self._waiting) + self._in_log_count >= limits.PROPOSALS_WAITING_MAX
+                or self._waiting_bytes + len(command) > limits.PROPOSALS_WAITING_BYTES_MAX
+            )
+        if is_full:
             detail = "too many writes are queued; try again later"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.OVERLOADED_RETRY_S)
         future, ends_s = loop.create_future(), now_s + timeout_s
-        self._waiting.append(_Proposal(command, future, now_s, ends_s, weight, is_deferrable))
+        proposal = _Proposal(command, future, now_s, ends_s, weight, is_deferrable)
+        if is_urgent:
+            self._waiting.insert(self._urgent_count, proposal)
+            self._urgent_count += 1
+        else:
+            self._waiting.append(proposal)
         self._waiting_bytes += len(command)
         if ends_s < self._timer_due_s:
             self._set_deadline_timer(ends_s)
@@ -170,6 +184,8 @@ class ProposalQueue:
             if batch and weight + self._waiting[0].weight > limits.BATCH_WEIGHT_POINTS_MAX:
                 break
             proposal = self._waiting.popleft()
+            if self._urgent_count:
+                self._urgent_count -= 1
             self._waiting_bytes -= len(proposal.command)
             # A proposal that has failed as "not applied" must never reach the log.
             if not proposal.future.done():  # its deadline may have passed
@@ -205,6 +221,7 @@ class ProposalQueue:
         """Fail the proposals that are not in the log with NotLeader, so that callers can forward them to the leader."""
         batch = list(self._waiting)
         self._waiting.clear()
+        self._urgent_count = 0
         self._waiting_bytes = 0
         _fail_batch(batch, NotLeader, "this node is not the leader", "not_applied")
 

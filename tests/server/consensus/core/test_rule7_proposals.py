@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from pysyncobj import FAIL_REASON
 
-from raftfs.errors import NotLeader, Unavailable, UnknownOutcome
+from raftfs import limits
+from raftfs.errors import NotLeader, Overloaded, Unavailable, UnknownOutcome
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.interfaces import MemberComponents
@@ -264,6 +265,28 @@ async def test_raftfs_keeps_heavy_commands_in_separate_entries() -> None:
     while proposals.has_queued_proposals:
         proposals.append_queued_to_log(0)
     assert entries == [b".H.", b"H.", b"m" * 16, b"m"]
+    proposals.close()
+    await asyncio.gather(*writes, return_exceptions=True)
+
+
+async def test_urgent_commands_overtake_a_full_queue_in_their_own_order() -> None:
+    entries: list[list[bytes]] = []
+
+    def append(data: bytes) -> tuple[int, int]:
+        entries.append([bytes(command[:1]) for command in decode_batch(data)])
+        return len(entries), 1
+
+    proposals = ProposalQueue(append)
+    bulk = b"." * limits.COMMAND_BYTES_MAX
+    count = limits.PROPOSALS_WAITING_BYTES_MAX // len(bulk)
+    writes = [proposals.begin(bulk, lambda: None, timeout_s=30) for _ in range(count)]
+    with pytest.raises(Overloaded):
+        proposals.begin(b"x", lambda: None, timeout_s=30)
+    for urgent in ([b"a", b"b"], [b"c"]):
+        writes += [proposals.begin(command, lambda: None, timeout_s=30, is_urgent=True) for command in urgent]
+        entries.clear()
+        proposals.append_queued_to_log(0)
+        assert entries[0] == [*urgent, b"."]
     proposals.close()
     await asyncio.gather(*writes, return_exceptions=True)
 

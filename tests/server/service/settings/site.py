@@ -42,7 +42,7 @@ class PipelinedConsensus(FakeConsensus):
         self.resumed.set()
         self.in_flight = deque[asyncio.Task[c.Result]]()
 
-    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0) -> c.Result:
+    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> c.Result:
         earlier = self.in_flight[-1] if self.in_flight else None
         self.in_flight.append(asyncio.create_task(self._commit(command, earlier)))
         return await asyncio.shield(self.in_flight[-1])
