@@ -9,7 +9,7 @@ import threading
 import time
 
 import raftfs
-from raftfs.errors import LeaseHeld, LeaseLost, NotFound, PreconditionFailed
+from raftfs import errors
 
 TODO = "/jobs/todo"
 DONE = "/jobs/done"
@@ -41,9 +41,9 @@ def work(fs: raftfs.Client, stop: threading.Event) -> None:
         for job in jobs.entries:
             try:
                 run_job(fs, job.path)
-            except (LeaseHeld, NotFound):
+            except (errors.LeaseHeld, errors.NotFound):
                 pass  # another worker is running the job, or has finished it
-            except (LeaseLost, PreconditionFailed) as error:
+            except (errors.LeaseLost, errors.PreconditionFailed) as error:
                 log.warning("%s: %s", job.name, error)  # this worker was too slow, or the job was replaced
             if stop.is_set():
                 return
@@ -60,8 +60,13 @@ def main() -> None:
         signal.signal(number, lambda *_: stop.set())  # finish the current job, then exit
 
     with raftfs.connect() as fs:
-        fs.mkdir(TODO, parents=True, exist_ok=True)
-        work(fs, stop)
+        while not stop.is_set():
+            try:
+                fs.mkdir(TODO, parents=True, exist_ok=True)
+                work(fs, stop)
+            except (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome) as error:
+                log.warning("cannot reach the cluster: %s", error)  # a job without a result is still in the queue
+                stop.wait(1)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import sys
 from contextlib import suppress
 
 import raftfs
-from raftfs.errors import LeaseLost
+from raftfs.errors import DeadlineExceeded, LeaseLost, Unavailable, UnknownOutcome
 
 log = logging.getLogger("election")
 
@@ -34,6 +34,9 @@ async def campaign(fs: raftfs.AsyncClient, name: str) -> None:
                 await lead(fs, name, lease)
         except LeaseLost:
             log.warning("%s has lost the lease", name)
+        except (Unavailable, DeadlineExceeded, UnknownOutcome) as error:  # the client has already retried
+            log.warning("%s cannot reach the cluster: %s", name, error)
+            await asyncio.sleep(1)
 
 
 async def main(name: str) -> None:

@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -20,7 +21,7 @@ from raftfs.errors import DeadlineExceeded, Unauthorized, Unavailable
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_block
 from tests.docs.conftest import DOCUMENTED_PORTS, ExampleRunner, translate_ports
-from tests.support.clusters import run_cluster, wait_until
+from tests.support.clusters import kill_all, run_cluster, start_all, wait_until
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
@@ -190,6 +191,38 @@ def test_job_queue(cluster: LocalCluster, fs: raftfs.Client, start: Start) -> No
     for name in names:
         assert fs.read_text(f"/jobs/done/{name}") == name.upper()
         assert len(fs.history.list(f"/jobs/done/{name}").versions) == 1
+
+
+@pytest.mark.deep
+def test_programs_survive_an_outage_of_two_minutes(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The nodes are frozen for the first half, and down for the second."""
+    with run_cluster() as cluster, cluster.client() as fs:
+        monkeypatch.setenv("RAFTFS_ENDPOINTS", ",".join(cluster.node_urls.values()))
+        address = free_address()
+        service = start(EXAMPLES / "web_service.py", address.rpartition(":")[2])
+        workers = [start(EXAMPLES / "job_queue.py") for _ in range(2)]
+        candidates = [start(EXAMPLES / "leader_election.py", name) for name in ("ada", "bob")]
+        service.wait_for("Running on")
+        wait_until("a leader", lambda: fs.exists("/scheduler/log"))
+        fs.write_text("/jobs/todo/before", "before", parents=True)
+        wait_until("a running job", lambda: any("started" in worker.output for worker in workers))
+
+        for node in cluster.nodes:
+            cluster.pause(node)
+        assert request(address, "PUT", "file", b"x")[0] == 504  # each takes the client's deadline
+        assert request(address, "GET", "file")[0] == 503
+        kill_all(cluster)
+        candidates.append(start(EXAMPLES / "leader_election.py", "eve"))
+        time.sleep(60)
+        start_all(cluster)
+
+        size = fs.stat("/scheduler/log").size
+        fs.write_text("/jobs/todo/after", "after")
+        wait_until("both results", lambda: fs.exists("/jobs/done/before") and fs.exists("/jobs/done/after"))
+        wait_until("a new leader", lambda: fs.stat("/scheduler/log").size > size)
+        assert request(address, "PUT", "file", b"x")[0] == 201
+        for program in (service, *workers, *candidates):
+            program.stop()
 
 
 @pytest.mark.cluster
