@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import shutil
 import tempfile
 from collections.abc import Sequence
@@ -14,6 +15,7 @@ from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.disk_checks import find_missing_replicas, wait_until_no_leaks
 from raftfs.fault_injection.nemesis.faults import Nemesis
+from raftfs.fault_injection.nemesis.lease_availability import LeaseAvailabilityCheck
 from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.open_files import STORED, small_parts
@@ -32,6 +34,9 @@ _SUCCESSES_PER_S_MIN: Final = 2.0
 
 _OPEN_FILE_RUN_S_MIN: Final = 120.0
 """An open file takes seconds, so the faults of a shorter run may prevent every one."""
+
+_RUN_S_PER_LEASE_FAULT: Final = 45.0
+"""Each fault of the lease check lasts longer than a TTL, so only long runs inject all of them."""
 
 _QUICK_COLLECTION: Final = {"chunk_grace_s": 12.0, "collect_period_s": 2.0}
 """Every run ends by waiting for a grace period."""
@@ -125,6 +130,7 @@ class _NemesisTrial(FaultTrial):
         self._options, self._network = options, network
         self._faults = generate_schedule(options.seed, servers.nodes, options.duration_s, options.kinds)
         self._nemesis = Nemesis(servers, network, self.observer)
+        self._lease_check = LeaseAvailabilityCheck(servers, network, self.observer, options.seed)
 
     async def inject_faults(self) -> None:
         self.workload.start_open_file_writer(self.servers.client_options)
@@ -144,10 +150,14 @@ class _NemesisTrial(FaultTrial):
         data_dirs = {node: self.servers.data_dir(node) for node in self.servers.nodes}
         return await wait_until_no_leaks(data_dirs, _CLEANUP_S_MAX)
 
+    async def find_availability_problems(self) -> list[str]:
+        return await self._lease_check.run(math.ceil(self._options.duration_s / _RUN_S_PER_LEASE_FAULT))
+
     def add_results_to_report(self) -> None:
         super().add_results_to_report()
         self.report.complaints += self._nemesis.complaints
-        self.report.faults, self.report.schedule = dict(sorted(self._nemesis.injected.items())), self._nemesis.log
+        self.report.faults = dict(sorted(self._nemesis.injected.items()))
+        self.report.schedule = [*self._nemesis.log, *self._lease_check.log]
 
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         found = []

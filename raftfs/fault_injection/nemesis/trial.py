@@ -82,6 +82,8 @@ class FaultTrial(ABC):
                     complaints += await self._find_recovery_problems(gateways)
                 if not self.is_aborted and not complaints:
                     complaints += await self.find_leaks()
+                if not self.is_aborted and not complaints:
+                    complaints += await self.find_availability_problems()
         finally:
             self.add_results_to_report()
             await self.observer.close()
@@ -115,6 +117,10 @@ class FaultTrial(ABC):
 
     async def find_leaks(self) -> list[str]:
         """Return a message for everything but files and their history that the recovered cluster keeps storing."""
+        return []
+
+    async def find_availability_problems(self) -> list[str]:
+        """Return a message for everything that the recovered cluster's clients lose to a fault of one server."""
         return []
 
     async def _run_workload_under_faults(self, gateways: S3Gateways) -> None:

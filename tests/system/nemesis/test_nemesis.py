@@ -63,6 +63,11 @@ def test_nemesis_catches_a_gateway_that_skips_the_read_barrier(tmp_path: Path) -
     assert any("no order explains" in one for one in report.complaints), report.complaints
 
 
+def test_nemesis_catches_leases_that_one_frozen_follower_ends(tmp_path: Path) -> None:
+    report = _run(tmp_path, ("transfer",), 10, BROKEN / "renewals_need_all_members.py", 1)
+    assert any("leases were lost twice" in one for one in report.complaints), report.complaints
+
+
 def test_run_without_local_reads_is_not_clean(tmp_path: Path) -> None:
     script = BROKEN / "no_local_reads.py"
     report = run(Options(seed=1, duration_s=10, kinds=("kill-worker",), folder=tmp_path, gateway_script=script))
