@@ -9,6 +9,8 @@ import os
 import signal
 import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 KILL_GRACE_S: Final = 10.0
 
 _POLL_S: Final = 0.05
+_PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
 app = typer.Typer(help="Use leases (distributed locks) to run a command on one client at a time.")
@@ -64,8 +67,9 @@ def run(
 ) -> None:  # fmt: skip
     """Acquire the lease NAME, run a command while holding it, and exit with the command's exit code.
 
-    If the lease is lost, the cluster rejects further writes from the command. The command and all its child processes
-    receive SIGTERM, then SIGKILL after 10 seconds, and the exit code is 4.
+    If the lease is revoked, or cannot be renewed and has a tenth of its TTL left, the command and all its child
+    processes receive SIGTERM, and the exit code is 4. SIGKILL follows just before the lease would expire, and after at
+    most 10 seconds. The cluster rejects the command's writes once the lease has ended.
 
     SIGTERM, SIGHUP and SIGQUIT are forwarded to the command, and the lease is released once all its processes have
     exited. On Ctrl-C, the command decides whether to exit.
@@ -98,7 +102,9 @@ async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
             loop.add_signal_handler(number, stop, number)  # installed first, so that no process can be left running
     loop.add_signal_handler(signal.SIGINT, children.forward_sigint)
     environment = {**os.environ, **selection.child_environment(), LEASE_VARIABLE: lease.claim}
-    process = await asyncio.create_subprocess_exec(*command, env=environment)
+    # If this process is killed, nothing renews the lease or reports its loss.
+    die_with_parent = partial(ctypes.CDLL(None).prctl, _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    process = await asyncio.create_subprocess_exec(*command, env=environment, preexec_fn=die_with_parent)
     loop.add_signal_handler(signal.SIGCHLD, children.reap_orphans, process.pid)
     for early in stopped:
         children.signal_all(early)
@@ -110,7 +116,7 @@ async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
     finally:
         lost.cancel()
         if stopped or not ended.done():
-            await children.terminate()  # before the lease is released
+            await children.terminate(lease._stop_deadline_s)  # before the lease is released
     code = await ended
     return code if code >= 0 else 128 - code
 
@@ -159,18 +165,20 @@ class ProcessTree:
         for child in self._running_descendants():
             _try_send_signal(child, number)
 
-    async def terminate(self) -> None:
-        """Send SIGTERM to all descendants, later SIGKILL, and wait for their exit, except those of other users."""
+    async def terminate(self, latest_kill_s: Callable[[], float]) -> None:
+        """Send SIGTERM to all descendants, later SIGKILL, and wait for their exit, except those of other users.
+        ``latest_kill_s`` returns a monotonic time that may shorten the grace period."""
         kill_s = time.monotonic() + KILL_GRACE_S
         signalled: set[int] = set()
         while running := self._running_descendants():
-            if time.monotonic() < kill_s:
+            grace_s = min(kill_s, latest_kill_s()) - time.monotonic()
+            if grace_s > 0:
                 signalled |= {child for child in running - signalled if _try_send_signal(child, signal.SIGTERM)}
             else:
                 signalled = {child for child in running if _try_send_signal(child, signal.SIGKILL)}
             if not running & signalled:
                 break
-            await asyncio.sleep(_POLL_S)
+            await asyncio.sleep(grace_s if 0 < grace_s < _POLL_S else _POLL_S)
 
     def forward_sigint(self) -> None:
         """Forward SIGINT, unless it came from Ctrl-C, in which case the command has already received it."""

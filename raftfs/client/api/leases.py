@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-import math
 import mmap
 import os
 import socket
 import time
 from collections.abc import Coroutine
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from urllib.parse import quote
 
 from raftfs import limits
@@ -24,7 +23,9 @@ from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import build_model
 
-_RENEWALS_PER_TTL = 3  # so that two renewals may fail before the lease expires
+_RENEWALS_PER_TTL = 4
+_RETRIES_PER_TTL = 8  # while no renewal is confirmed
+_NOTICE_FRACTION = 0.1  # a lease counts as lost this part of its TTL before it expires, so that its holder can stop
 
 
 class HeldLease:
@@ -41,13 +42,13 @@ class HeldLease:
         self.token = 0
         """The fencing token, or 0 before the lease is acquired. It increases with each new holder. Include it in
         requests to other systems, so that they can reject any token lower than the highest they have seen."""
-        self._expires_s = 0.0  # on the monotonic clock; never later than the expiry in the cluster
+        self._expires_s = 0.0  # on the monotonic clock; always earlier than the expiry in the cluster
         self._lost = False
         self._renewal_error = ""
 
     @property
     def lost(self) -> bool:
-        """True if the lease may have expired or passed to another client."""
+        """True if the lease has ended, or could not be renewed and has less than a tenth of its TTL left."""
         return self._lost or time.monotonic() >= self._expires_s
 
     @property
@@ -58,13 +59,23 @@ class HeldLease:
         return f"{quote(self.name)}={self.token}"
 
     def check(self) -> None:
-        """Raise LeaseLost if the lease may have expired or passed to another client."""
+        """Raise LeaseLost if ``lost`` is true."""
         if self.lost:
             state = "is no longer held" if self.token else "has not been acquired"
             raise LeaseLost(f"the lease {self.name} {state}", outcome="not_applied")
 
     def __repr__(self) -> str:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
+
+
+if TYPE_CHECKING:
+    # Writes accept a LeaseEntry too, but a wider type for ``lease`` would invalidate overrides in users' subclasses.
+    class _EntryForWrites(LeaseEntry, HeldLease):
+        check: None  # type: ignore[assignment]  # an entry does not have it
+
+    AcquiredLease: TypeAlias = _EntryForWrites | Any  # Any: an override may return a plain LeaseEntry
+else:
+    AcquiredLease = LeaseEntry
 
 
 class _LeaseCopy(HeldLease):
@@ -111,8 +122,9 @@ class LeaseMixin(BaseClientMixin):
 
         - ``ttl_s``: the lease expires after this many seconds if the process dies or cannot reach the cluster.
         - ``holder``: a description shown to other clients. The default is the host name and process ID.
-        - ``timeout``: how many seconds to wait for the current holder before raising LeaseHeld. None waits
-          indefinitely.
+        - ``timeout``: how many seconds to wait for the lease. After that, the call raises LeaseHeld or, during an
+          outage, Unavailable, DeadlineExceeded or UnknownOutcome. 0 tries once. None waits indefinitely, also during
+          an outage, unless no endpoint has ever responded to this process.
 
         Pass the lease to write operations, as in ``fs.write(path, data, lease=lease)``. The write is then applied only
         if this client still holds the lease; otherwise it raises LeaseLost. If the lease was lost, leaving the block
@@ -128,10 +140,10 @@ class Leases(Namespace[C]):
     async def acquire(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
-    ) -> LeaseEntry:  # fmt: skip
-        """Acquire a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is the same as
-        for ``lease``. This call neither waits nor takes a place among those that do. Pass the result to writes as
-        ``lease``. Raises LeaseHeld, Forbidden."""
+    ) -> AcquiredLease:  # fmt: skip
+        """Acquire a free lease for ``ttl_s`` seconds, and return a ``LeaseEntry`` with its fencing token.
+        ``holder`` is the same as for ``lease``. This call neither waits nor takes a place among those that do. Pass the
+        result to writes as ``lease``. Raises LeaseHeld, Forbidden."""
         body = _build_request(name, holder, ttl_s)
         acquiring = self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
         return await create_or_undo(self._client._transport, acquiring, lambda entry: self.release(name, entry.token))
@@ -139,7 +151,7 @@ class Leases(Namespace[C]):
     @call(was="lease_renew")
     async def renew(
         self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
-    ) -> LeaseEntry:
+    ) -> AcquiredLease:
         """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
         ``acquire``. Raises LeaseLost."""
         body = build_model(LeaseRenewal, token=token, ttl_s=ttl_s)
@@ -166,10 +178,21 @@ def _build_request(name: str, holder: str | None, ttl_s: float) -> LeaseRequest:
 class AsyncLease(HeldLease):
     """The asynchronous context manager returned by ``AsyncClient.lease``. It can be entered only once."""
 
-    def __init__(self, calls: LeaseMixin, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
+    def __init__(
+        self,
+        calls: LeaseMixin,
+        name: str,
+        ttl_s: float,
+        holder: str | None,
+        wait_s: float | None,
+        *,
+        waits_in_outage: bool = True,
+    ) -> None:
         self._shared_expiry = memoryview(mmap.mmap(-1, 8)).cast("d")  # forked processes see renewals and the release
         super().__init__(paths.normalize(name))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
+        self._waits_in_outage = waits_in_outage  # False for servers and mounts, which must report the outage
+        self._exclusive_until_s = 0.0  # no other client gets the lease before this monotonic time, unless it is revoked
         self._renewal_task: asyncio.Task[None] | None = None
         self._owner_pid: int | None = None  # of the process that must release the lease
 
@@ -192,50 +215,88 @@ class AsyncLease(HeldLease):
         if self._renewal_task is not None:
             raise RuntimeError(f"the lease {self.name} can be entered only once: call `lease` again for a new one")
         _build_request(self.name, self._holder, self._ttl_s)  # reject invalid arguments before waiting
-        deadline_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
-        async with LeaseWaiter(self._calls._transport, self.name) as waiter:
-            while True:
-                await waiter.wait_for_turn(deadline_s)
-                try:
-                    await self._acquire()
-                    break
-                except LeaseHeld:
-                    left_s = deadline_s - time.monotonic()
-                    if left_s <= 0:
-                        raise
-                pause_s = limits.CLIENT_RETRY_DELAY_S_MIN if waiter.has_queue else limits.LEASE_ASK_S_MAX
-                await asyncio.sleep(min(left_s, pause_s, self._ttl_s / _RENEWALS_PER_TTL))
+        async with LeaseWaiter(self._calls._transport, self.name, self._wait_s) as waiter:
+            await self._acquire_in_turn(waiter)
         self._owner_pid = os.getpid()
         self._renewal_task = asyncio.create_task(self._renew_until_lost(), name=f"renewal of {self.name}")
         return self
 
-    async def _acquire(self) -> None:
-        # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
-        expires_s = time.monotonic() + self._ttl_s
-        entry = await Leases(self._calls).acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
-        if time.monotonic() >= expires_s:
+    async def _acquire_in_turn(self, waiter: LeaseWaiter) -> None:
+        while True:
+            try:
+                await waiter.wait_for_turn()
+                await self._acquire(waiter.acquisition_timeout_s(self._ttl_s) if self._waits_in_outage else None)
+                return
+            except LeaseHeld:
+                if waiter.left_s <= 0:
+                    raise
+                pause_s = limits.CLIENT_RETRY_DELAY_S_MIN if waiter.has_queue else limits.LEASE_ASK_S_MAX
+                await asyncio.sleep(min(waiter.left_s, pause_s, self._ttl_s / _RENEWALS_PER_TTL))
+            except RaftfsError as error:
+                if not self._waits_in_outage:
+                    raise
+                await waiter.pause_or_raise(error)
+
+    async def _acquire(self, timeout_s: float | None) -> None:
+        leases = Leases(self._calls)
+        sent_s = time.monotonic()
+        entry = await leases.acquire(self.name, ttl_s=self._ttl_s, holder=self._holder, timeout=timeout_s)
+        self._extend_from(sent_s)
+        if self.lost:
             # After slow retries the lease may have expired. Release it, or it would block the next attempt.
-            await asyncio.wait([clean_up(self._calls._transport, Leases(self._calls).release(self.name, entry.token))])
+            releasing = clean_up(self._calls._transport, leases.release(self.name, entry.token))
+            await asyncio.wait([releasing], timeout=limits.LEASE_HOLD_S_MAX)
             raise LeaseHeld(f"the lease {self.name} expired before the server responded")
         self.token = entry.token
-        self._expires_s = expires_s
+
+    def _extend_from(self, sent_s: float) -> None:
+        """Count the TTL from before a confirmed request was sent, because the cluster counts it from a later time."""
+        self._exclusive_until_s = max(self._exclusive_until_s, sent_s + self._ttl_s)
+        self._expires_s = self._exclusive_until_s - self._ttl_s * _NOTICE_FRACTION
+
+    def _stop_deadline_s(self) -> float:
+        """Return the monotonic time at which to stop work by force, so that it has ended when the lease expires."""
+        return self._exclusive_until_s - self._ttl_s * _NOTICE_FRACTION / 3
+
+    def _request_timeout_s(self) -> float:
+        return max(0.01, self._expires_s - time.monotonic())
 
     async def _renew_until_lost(self) -> None:
         while not self.lost:
-            await asyncio.sleep(self._ttl_s / _RENEWALS_PER_TTL)
-            sent_s = time.monotonic()
-            try:
-                await Leases(self._calls).renew(
-                    self.name, self.token, ttl_s=self._ttl_s, timeout=max(0.01, self._expires_s - sent_s)
-                )
-            except LeaseLost:
-                break
-            except RaftfsError as error:
-                self._renewal_error = self._renewal_error or f" (it could not be renewed: {error.detail})"
-                continue  # there may be time for another attempt
-            self._renewal_error = ""
-            self._expires_s = sent_s + self._ttl_s
+            renewed_s = self._exclusive_until_s - self._ttl_s
+            await asyncio.sleep(renewed_s + self._ttl_s / _RENEWALS_PER_TTL - time.monotonic())
+            await self._renew()
+        if not self._lost:
+            self._renewal_error = self._renewal_error or " (it could not be renewed in time)"
         self._mark_lost()
+
+    async def _renew(self) -> None:
+        """Return when a renewal is confirmed or the lease is lost. An overdue request continues beside the next one: it
+        may only be slow, or it may hang at one of several servers or workers behind the same endpoint."""
+        requests: list[asyncio.Task[None]] = []
+        decided: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        try:
+            while not self.lost and not decided.done():
+                requests.append(asyncio.create_task(self._request_renewal(decided)))
+                await asyncio.wait([decided], timeout=min(self._ttl_s / _RETRIES_PER_TTL, self._request_timeout_s()))
+        finally:
+            for request in requests:
+                request.cancel()
+
+    async def _request_renewal(self, decided: asyncio.Future[None]) -> None:
+        sent_s = time.monotonic()
+        try:
+            await Leases(self._calls).renew(self.name, self.token, ttl_s=self._ttl_s, timeout=self._request_timeout_s())
+        except LeaseLost:
+            self._mark_lost()
+        except (RaftfsError, RuntimeError) as error:  # RuntimeError: the client is closed
+            self._renewal_error = self._renewal_error or f" (it could not be renewed: {error})"
+            return
+        if not self.lost:  # a holder that has seen the loss must not get the lease back
+            self._renewal_error = ""
+            self._extend_from(sent_s)
+        if not decided.done():
+            decided.set_result(None)
 
     def _mark_lost(self) -> None:
         self._lost = True
@@ -257,7 +318,7 @@ class AsyncLease(HeldLease):
             return
         self._owner_pid = None
         lost = self.lost
-        left_s = max(0.01, self._expires_s - time.monotonic())
+        left_s = min(self._request_timeout_s(), self._calls.options.deadline_s)
         self._renewal_task.cancel()
         self._mark_lost()
         if not lost:

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftfs import limits
-from raftfs.client.api.leases import HeldLease
+from raftfs.client.api.leases import AsyncLease, HeldLease
 from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.common import paths
 from raftfs.errors import (
@@ -143,7 +143,8 @@ class ProvisionLoop:
         assert cluster is not None, "it cannot be deleted"
         owner = f"the driver {self._provisioner.driver} of the Kubernetes cluster {cluster['metadata']['uid']}"
         name = paths.join(self._store.root, f".provisioner-{hashlib.sha256(owner.encode()).hexdigest()[:8]}")
-        async with self._store.client.lease(name) as lease:
+        lease = AsyncLease(self._store.client, name, limits.LEASE_S_DEFAULT, None, None, waits_in_outage=False)
+        async with lease:
             with writes_fenced_by(lease.claim):  # tokens, quotas and undelete have no argument for a lease
                 await self._store.require_owner(owner)
                 yield lease

@@ -16,7 +16,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.file_objects.open_files import AsyncWriter, Opening
 from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
-from tests.support.scripted_server import ScriptedServer, problem, raw
+from tests.support.scripted_server import ScriptedServer, never_respond, problem, raw
 
 
 async def test_lease_is_renewed_until_it_is_released(fs: AsyncClient, folder: str) -> None:
@@ -157,6 +157,19 @@ async def test_waiter_polls_a_server_without_queues(quick: AsyncClient, scripted
         *["/v1/waiters/job", "/v1/leases"] * 2,
         "/v1/leases/job",
     ]
+
+
+async def test_renewal_that_hangs_at_the_only_endpoint_is_repeated(
+    quick: AsyncClient, scripted: ScriptedServer
+) -> None:
+    entry = b'{"name": "/job", "token": 7, "holder": "me", "acquired_ms": 1, "expires_ms": 2}'
+    granted = raw(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + entry)
+    scripted.play(problem(404, "no_such_route"), granted, never_respond, granted)
+    async with quick.lease("/job", ttl_s=6) as lease:
+        while len(scripted.seen) < 4:
+            lease.check()
+            await asyncio.sleep(0.05)
+    assert scripted.seen[2].key != scripted.seen[3].key
 
 
 def test_result_of_acquire_fences_writes(blocking: Client, folder: str) -> None:

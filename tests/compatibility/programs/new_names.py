@@ -21,6 +21,11 @@ def blocking() -> None:
         assert_type(fs.buckets.create("photos", versioning="Enabled"), Bucket)
         assert_type(fs.admin.uploads.list(), list[UnfinishedUpload])
         assert_type(Mine().buckets.list(), list[Bucket])
+        lease = fs.leases.acquire("job")
+        fs.write("/a", b"", lease=lease)
+        fs.mkdir("/b", lease=fs.leases.renew(lease.name, lease.token))
+        lease.check()  # rejected
+        fs.mkdir("/b", lease="job")  # rejected
         fs.snapshot.create("daily")  # rejected
         fs.snapshots.craete("daily")  # rejected
         fs.history.lsit("/a")  # rejected

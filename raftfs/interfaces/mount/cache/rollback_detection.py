@@ -95,10 +95,13 @@ class RollbackGuardedClient(MountClient):
                 if not (await asyncio.wait([verifying], timeout=within_s))[0]:
                     raise DeadlineExceeded("the cluster did not respond in time", outcome="not_applied")
                 verifying.result()
-        if self._diverged is not None:
-            raise Diverged(self._diverged.detail)
+        self.raise_if_diverged()
         if is_renewal_due(_now_s() - self._verified_s, VERIFY_INTERVAL_S, self._verify_latency_s):
             self._start_verifying()
+
+    def raise_if_diverged(self) -> None:
+        if self._diverged is not None:
+            raise Diverged(self._diverged.detail)
 
     def _start_verifying(self) -> asyncio.Task[None]:
         if self._verify_task is None:
@@ -198,7 +201,7 @@ class _RollbackGuardedTransport(Transport):
                 self._store.note_revision(revision)
             return await consume(response)
 
-        if request.timeout_s is None:
+        if request.timeout_s is None and not request.is_renewal:
             await self._store.verify_no_rollback()  # before an endpoint is chosen, since the check may find one down
         result = await super().send(request, record_and_consume)
         await self._store.learn_timeline(revision)
@@ -208,7 +211,9 @@ class _RollbackGuardedTransport(Transport):
         self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
-        if request is not LEADER_REQUEST:
+        if request.is_renewal:  # it changes no file, and the check may wait for a connection or a frozen server
+            self._store.raise_if_diverged()
+        elif request is not LEADER_REQUEST:
             await self._store.verify_no_rollback(deadline.left_s(asyncio.get_running_loop().time()))
         return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 

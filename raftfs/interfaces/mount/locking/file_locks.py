@@ -434,7 +434,9 @@ class FileLockManager:
         """Return the lease for new locks, with its delegations. Acquire it on first use, and after it was lost."""
         async with self._lease_mutex:
             if self._delegations is None or self._delegations.is_lost:
-                lease = self._store.lease(self._lease_name(), ttl_s=_LEASE_TTL_S, holder=self._lease_holder)
+                lease = AsyncLease(
+                    self._store, self._lease_name(), _LEASE_TTL_S, self._lease_holder, None, waits_in_outage=False
+                )
                 self._lease = await lease.__aenter__()
                 self._delegations = Delegations(self._store, self._lease)
             return self._delegations

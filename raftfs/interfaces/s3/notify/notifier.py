@@ -38,7 +38,9 @@ class Notifier:
         async with self.hook:
             while True:
                 try:
-                    async with self.store.lease(f"{STATE_DIRECTORY}/{self.name}") as lease:
+                    name = f"{STATE_DIRECTORY}/{self.name}"
+                    lease = AsyncLease(self.store, name, limits.LEASE_S_DEFAULT, None, None, waits_in_outage=False)
+                    async with lease:
                         await run_while_held(lease, self._deliver_pausing_if_forbidden(lease))
                 except errors.Diverged as error:
                     message = "webhook %s was notified of changes that the cluster has since lost: %s"

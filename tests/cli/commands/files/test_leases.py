@@ -93,6 +93,14 @@ def test_signal_to_lease_run_terminates_all_descendants(home: Path, number: sign
     assert not any(process is None or process.alive for process in family)
 
 
+def test_command_dies_with_a_killed_lease_run(home: Path) -> None:
+    script = "echo $$; echo ready; exec sleep 100"
+    with start_process([*raftfs_command(), "lease", "run", "killed", "--", "sh", "-c", script]) as running:
+        (command,) = [Process.find(int(line)) for line in read_until_ready(running.stdout)]
+        running.kill()
+    assert command.wait_gone(60)
+
+
 def test_ctrl_c_is_handled_by_the_command(home: Path) -> None:
     script = "trap 'echo caught; exit 5' INT; stty -onlcr; echo; echo ready; while :; do sleep 0.1; done"
     line = "exec " + shlex.join([*raftfs_command(), "lease", "run", "typed", "--", "sh", "-c", script])
