@@ -277,7 +277,9 @@ class AsyncLease(HeldLease):
         decided: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
             while not self.lost and not decided.done():
-                requests.append(asyncio.create_task(self._request_renewal(decided)))
+                is_busy = self._calls._transport.renewal_limiter.is_exhausted  # a second request would add to the delay
+                if not is_busy or all(request.done() for request in requests):
+                    requests.append(asyncio.create_task(self._request_renewal(decided)))
                 await asyncio.wait([decided], timeout=min(self._ttl_s / _RETRIES_PER_TTL, self._request_timeout_s()))
         finally:
             for request in requests:

@@ -389,7 +389,7 @@ class Transport:
         if request.is_held:
             return self._held_limiter
         if request.is_renewal:
-            return self._renewal_limiter
+            return self.renewal_limiter
         if request.target.startswith(_LOCKING_ROUTES):
             return self._locking_limiter
         return self._limiters[long_body]
@@ -591,7 +591,7 @@ class Transport:
         self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._held_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self._locking_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
-        self._renewal_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self.renewal_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self._probe_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self.held_request_permits = asyncio.Semaphore(limits.CLIENT_CONNECTIONS_MAX)
         self.write_buffers = WriteBufferPool()

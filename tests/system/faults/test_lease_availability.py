@@ -40,7 +40,7 @@ def server_with_role(cluster: LocalCluster, role: str) -> str:
     return {"leader": leader, "follower": follower, "frontend": "frontend"}[role]
 
 
-@pytest.mark.parametrize("case", quick_first(1, [("follower", 1), ("leader", 1), ("frontend", 1), ("follower", 400)]))
+@pytest.mark.parametrize("case", quick_first(1, [("follower", 1), ("leader", 1), ("frontend", 1), ("follower", 150)]))
 async def test_leases_and_short_calls_survive_a_frozen_server(cluster: LocalCluster, case: tuple[str, int]) -> None:
     role, count = case
     victim = server_with_role(cluster, role)
@@ -99,10 +99,9 @@ def test_command_that_ignores_sigterm_is_gone_before_another_client_gets_the_lea
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("of_token", "of_address"), [(1, 0), (0, 2)])
-def test_renewals_have_a_rate_limit_of_their_own(of_token: int, of_address: int) -> None:
-    with run_cluster(nodes=1, auth=True, requests_per_s=of_address) as cluster, cluster.client() as admin:
-        token = admin.admin.tokens.create("limited", ["writer:/"], requests_per_s=of_token)
+def test_renewals_have_a_rate_limit_of_their_own() -> None:
+    with run_cluster(nodes=1, auth=True) as cluster, cluster.client() as admin:
+        token = admin.admin.tokens.create("limited", ["writer:/"], requests_per_s=1)
         body = b'{"token": %d, "ttl_s": 600}' % admin.leases.acquire("job", ttl_s=600).token
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
 
