@@ -138,7 +138,7 @@ class ComposeMixin(BaseClientMixin):
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
         target = paths.normalize_target(path)
-        async with ContentStager(self._transport) as stager:
+        async with ContentStager(self._transport, timeout_s=timeout) as stager:
             file_parts = await _inline_or_upload_parts(list(parts), target, stager)
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,

@@ -35,9 +35,11 @@ class _UploadBatch:
 
 class ContentStager:
     """Uploads file contents ahead of the request that commits them. In ``async with``, call ``send`` for each file,
-    then ``flush_last_batch``, then send that request. If the block fails, the uploads are discarded."""
+    then ``flush_last_batch``, then send that request. If the block fails, the uploads are discarded. ``timeout_s``
+    limits each upload."""
 
-    def __init__(self, transport: Transport, owner: Owner | None = None) -> None:
+    def __init__(self, transport: Transport, owner: Owner | None = None, *, timeout_s: float | None = None) -> None:
+        self._timeout_s = timeout_s
         self._transport = transport
         self._uploads = PrivateUploads(transport, owner)
         self._resumable_names: list[str] = []
@@ -77,7 +79,16 @@ class ContentStager:
 
     async def _send_unbatched(self, path: str, body: SeekableBody, upload: ResumableUpload) -> str:
         request = Request(
-            "PUT", "/v1/uploads", _NO_CONTENT, {"path": path}, {}, body, mutation=True, is_transfer=True, upload=upload
+            "PUT",
+            "/v1/uploads",
+            _NO_CONTENT,
+            {"path": path},
+            {},
+            body,
+            mutation=True,
+            is_transfer=True,
+            upload=upload,
+            timeout_s=self._timeout_s,
         )
         await send_staging_request(self._transport, request)
         return upload.name
@@ -87,7 +98,17 @@ class ContentStager:
             sizes = ",".join(str(len(data)) for _, data in batch.contents)
             query = {"path": batch.contents[0][0], "upload": batch.name, "sizes": sizes}
             body = BytesBody(b"".join(data for _, data in batch.contents))
-            request = Request("PUT", "/v1/uploads", _NO_CONTENT, query, {}, body, mutation=True, is_transfer=True)
+            request = Request(
+                "PUT",
+                "/v1/uploads",
+                _NO_CONTENT,
+                query,
+                {},
+                body,
+                mutation=True,
+                is_transfer=True,
+                timeout_s=self._timeout_s,
+            )
             try:
                 return await send_staging_request(self._transport, request)
             except legacy.NO_UPLOAD_BATCHES:

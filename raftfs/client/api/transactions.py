@@ -381,7 +381,7 @@ class TransactionMixin(ListingMixin):
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         if asked._spares_settings:
             headers[SPARES_SETTINGS] = "true"
-        async with ContentStager(self._transport) as stager:
+        async with ContentStager(self._transport, timeout_s=timeout) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 
             async def send() -> TransactionResult:

@@ -68,3 +68,17 @@ async def test_download_that_stalls_halfway_is_resumed(scripted: ScriptedServer)
     scripted.play(stall, content(b"data"))
     async with AsyncClient(scripted.url) as fs:
         assert await fs.read("/f", timeout=TIMEOUT_S) == b"data"
+
+
+@pytest.mark.parametrize("size", [100_000, 3_000_000])
+async def test_timeout_covers_the_uploads_before_a_commit(scripted: ScriptedServer, size: int) -> None:
+    async def commit() -> None:
+        async with fs.transaction(timeout=0.2) as tx:
+            tx.write("/f", bytes(size))
+
+    scripted.play(never_respond)
+    async with AsyncClient(scripted.url, deadline_s=600, attempt_s=600) as fs, asyncio.timeout(60):
+        failures = await asyncio.gather(
+            commit(), fs.compose("/f", [bytes(3_000_000)], timeout=0.2), return_exceptions=True
+        )
+    assert [failure.outcome for failure in failures] == ["not_applied"] * 2

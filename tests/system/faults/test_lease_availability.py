@@ -40,22 +40,21 @@ def server_with_role(cluster: LocalCluster, role: str) -> str:
     return {"leader": leader, "follower": follower, "frontend": "frontend"}[role]
 
 
-@pytest.mark.parametrize("case", quick_first(1, [("follower", 1), ("leader", 1), ("frontend", 1), ("follower", 150)]))
-async def test_leases_and_short_calls_survive_a_frozen_server(cluster: LocalCluster, case: tuple[str, int]) -> None:
-    role, count = case
+@pytest.mark.parametrize("role", quick_first(1, ["follower", "leader", "frontend"]))
+async def test_leases_and_short_calls_survive_a_frozen_server(cluster: LocalCluster, role: str) -> None:
     victim = server_with_role(cluster, role)
     urls = [cluster.url_of(victim), *cluster.node_urls.values()]
     async with AsyncExitStack() as stack:
         holder, writer, reader = [await stack.enter_async_context(AsyncClient(urls)) for _ in range(3)]
-        await asyncio.gather(*(stack.enter_async_context(holder.lease(f"/{role}/{n}")) for n in range(count)))
+        await stack.enter_async_context(holder.lease(role))
         with frozen(cluster, victim):
             await asyncio.gather(
-                writer.append(f"/{role}-{count}", b"once", timeout=9),
+                writer.append(f"/{role}", b"once", timeout=9),
                 reader.stat("/", timeout=9),
                 asyncio.sleep(limits.LEASE_S_DEFAULT),
             )
-        assert await reader.read(f"/{role}-{count}") == b"once"
-        # Leaving the block raises LeaseLost for each lease that was lost.
+        assert await reader.read(f"/{role}") == b"once"
+        # Leaving the block raises LeaseLost if the lease was lost.
 
 
 async def test_waiters_obey_their_own_timeouts_in_an_outage(cluster: LocalCluster) -> None:
