@@ -1,7 +1,7 @@
 """raftfs: a strongly consistent distributed file store, replicated with Raft.
 
 ``connect`` (or ``Client``) and ``AsyncClient`` are the clients of a cluster. ``Node`` with a ``NodeConfig`` embeds a
-server in your own asyncio program. ``LocalCluster`` starts a cluster of real processes on this machine, for tests and
+server in your own program. ``LocalCluster`` starts a cluster of real processes on this machine, for tests and
 demos. Exceptions are in ``raftfs.errors``. The other names are types of arguments and results, such as ``Entry``.
 
 Each name is imported on first use, so ``import raftfs`` is fast and a client never loads server code. Start reading at
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from raftfs.client.http.encoding import Ack as Ack
     from raftfs.common.paths import StorePath as StorePath
     from raftfs.config import NodeConfig as NodeConfig
+    from raftfs.embedded.node import Node as Node
     from raftfs.models import Author as Author
     from raftfs.models import Bookmark as Bookmark
     from raftfs.models import CertificateReport as CertificateReport
@@ -120,7 +121,7 @@ if TYPE_CHECKING:
     from raftfs.models.users import AccessPolicy as AccessPolicy
     from raftfs.models.users import ServiceAccount as ServiceAccount
     from raftfs.models.users import User as User
-    from raftfs.server.node import Node as Node
+    from raftfs.server.node_status import NodeStatus as NodeStatus
     from raftfs.testing import LocalCluster as LocalCluster
 
 __version__ = "0.4.1"
@@ -143,7 +144,8 @@ _PUBLIC_NAMES_BY_MODULE = {
         PrunedEntry WitnessReport
     """,
     "raftfs.common.paths": "StorePath",
-    "raftfs.server.node": "Node",
+    "raftfs.embedded.node": "Node",
+    "raftfs.server.node_status": "NodeStatus",
     "raftfs.testing": "LocalCluster",
     "raftfs.models.binding_conditions": "BindingCondition",
     "raftfs.models.buckets": "Bucket CorsRule HistoryPolicy HistoryPolicyStatus NotificationRule PublicAccessBlock",

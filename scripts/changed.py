@@ -46,6 +46,7 @@ NEEDS = {
     "raftfs/copying/migration/*": "test-cluster test-clients recovery providers",
     "raftfs/copying/*": "test-cluster test-clients recovery providers sites searches",
     "raftfs/fsspec/*": "test-cluster data windows tests/fsspec",
+    "raftfs/embedded/*": "test-cluster manual tests/embedded",
     "raftfs/django.py": "test-cluster windows",
     "raftfs/fault_injection/*": "test-cluster searches nemesis planted power",
     "cli/kubernetes/*": "test-cluster kubernetes tests/cli",

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
-import gc
 import json
 import logging
 import os
-import resource
 import signal
 import sys
 import threading
@@ -18,8 +15,7 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar
 
-from raftfs import limits
-from raftfs.common.net.buffers import free_idle_buffers
+from raftfs.common import process_tuning
 from raftfs.common.workers import current_worker, worker_index
 from raftfs.errors import RaftfsError
 from raftfs_cli.process.systemd import SystemdNotifier
@@ -28,14 +24,6 @@ log = logging.getLogger("raftfs")
 
 
 _SHUTDOWN_S_MAX: Final = 10.0
-_GC_THRESHOLD_OBJECTS: Final = 10_000
-_GC_PERIOD_S: Final = 15.0
-"""The interval between full collections. The threshold above is higher than Python's default, with which a collection
-would run every few dozen requests and scan the requests in flight."""
-
-_M_TRIM_THRESHOLD: Final = -1
-_M_MMAP_THRESHOLD: Final = -3
-_M_ARENA_MAX: Final = -8
 
 
 class ManagedServer(Protocol):
@@ -70,8 +58,8 @@ def serve(
     ``supervisor`` instead of systemd."""
     import uvloop
 
-    _raise_open_file_limit()
-    _tune_malloc()
+    process_tuning.raise_open_file_limit()
+    process_tuning.tune_malloc()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_run_until_signal(server, end, exit_with_stdin, supervisor))
@@ -80,34 +68,6 @@ def serve(
     except Exception:
         log.exception("the server failed")  # include the traceback, because this goes to a log
         raise
-
-
-def _raise_open_file_limit() -> None:
-    """Raise the soft limit on open files, which is often far below the hard limit. Each connection needs one."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = 4 * limits.HTTP_CONNECTIONS_MAX
-    if hard != resource.RLIM_INFINITY:
-        needed = min(needed, hard)
-    if soft != resource.RLIM_INFINITY and soft < needed:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
-
-
-def _tune_malloc() -> None:
-    """Make glibc retain some freed memory for reuse. By default it returns each large buffer to the kernel, which takes
-    longer to zero new pages than the server takes to fill them."""
-    if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        set_option(_M_MMAP_THRESHOLD, limits.CHUNK_BYTES + 1024 * 1024)  # a chunk and any header stay below it
-        set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
-        set_option(_M_ARENA_MAX, 2)  # by default, each thread retains freed chunks in its own arena
-
-
-async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
-    """Run a full garbage collection periodically. Python's trigger counts objects, not bytes, so the reference cycles
-    of failed requests would hold their buffers for minutes, or for hours in an older generation."""
-    while True:
-        await asyncio.sleep(period_s)
-        gc.collect()
-        free_idle_buffers()
 
 
 async def _run_until_signal(
@@ -154,11 +114,9 @@ async def _serve_and_notify_systemd(
 ) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload_certificates, manager, running)
     manager.notify_ready()
-    gc.collect()
-    gc.freeze()  # objects created at start-up are long-lived, so the garbage collector can skip them
-    gc.set_threshold(_GC_THRESHOLD_OBJECTS)
+    process_tuning.tune_garbage_collector()
     reporting = asyncio.create_task(manager.send_status_and_pings(running.describe), name="service-manager")
-    collecting = asyncio.create_task(collect_garbage_periodically(), name="garbage-collector")
+    collecting = asyncio.create_task(process_tuning.collect_garbage_periodically(), name="garbage-collector")
     try:
         await end(running)
     finally:

@@ -3,10 +3,10 @@
 The three instances form a cluster, and increment a shared counter. Any one of them may fail.
 """
 
-import asyncio
 import logging
 import signal
 import sys
+import time
 from contextlib import suppress
 
 import raftfs
@@ -17,7 +17,6 @@ MEMBERS = [  # in production, one machine each
     MemberConfig(id="n2", url="https://127.0.0.1:7406", peer="127.0.0.1:7416"),
     MemberConfig(id="n3", url="https://127.0.0.1:7407", peer="127.0.0.1:7417"),
 ]
-URLS = [member.url for member in MEMBERS]
 CA = "pki/ca.crt"
 log = logging.getLogger("app")
 
@@ -34,37 +33,27 @@ def configure(me: str) -> raftfs.NodeConfig:
     )
 
 
-async def create_token(me: str) -> str:
-    """Use the member's certificate, which has full access, to give the application only the access that it needs."""
-    async with raftfs.AsyncClient(URLS, ca=CA, cert=f"pki/{me}.crt", key=f"pki/{me}.key") as fs:
+def run(me: str) -> None:
+    with raftfs.Node(configure(me)) as node:
         log.info("waiting for the cluster")  # a new one forms only when all three instances run
-        return await fs.admin.tokens.create(f"app-{me}", ["writer:/app"], replace=True, timeout=3600)
+        node.wait_ready()
 
+        # The member's certificate has full access. Give the application only the access that it needs.
+        with node.client(cert=f"pki/{me}.crt", key=f"pki/{me}.key") as admin:
+            token = admin.admin.tokens.create(f"app-{me}", ["writer:/app"], replace=True, timeout=3600)
 
-async def application(me: str) -> None:
-    async with raftfs.AsyncClient(URLS, ca=CA, token=await create_token(me)) as fs:
-        await fs.mkdir("/app", exist_ok=True)
-        while True:
-            await fs.update("/app/counter", lambda old: b"%d" % (int(old) + 1), default=b"0")
-            log.info("incremented the counter")
-            await asyncio.sleep(0.5)
-
-
-async def run(me: str) -> None:
-    async with raftfs.Node(configure(me)) as node, asyncio.TaskGroup() as tasks:
-        tasks.create_task(node.wait())  # raises if the node fails, which stops the application too
-        tasks.create_task(application(me))
-
-
-async def main(me: str) -> None:
-    logging.basicConfig(level=logging.INFO, format="%(name)s: %(message)s")
-    logging.getLogger("raftfs.audit").setLevel(logging.WARNING)  # otherwise, the node logs every write
-    instance = asyncio.create_task(run(me))
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, instance.cancel)
-    with suppress(asyncio.CancelledError):
-        await instance
+        with node.client(token=token, deadline_s=3600) as fs:  # calls wait during an outage
+            fs.mkdir("/app", exist_ok=True)
+            while (status := node.status()).role not in ("stopped", "removed"):
+                fs.update("/app/counter", lambda old: b"%d" % (int(old) + 1), default=b"0")
+                log.info("incremented the counter; the leader is %s", status.leader)
+                time.sleep(0.5)
+        sys.exit(status.reason)
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1]))
+    logging.basicConfig(level=logging.INFO, format="%(name)s: %(message)s")
+    logging.getLogger("raftfs.audit").setLevel(logging.WARNING)  # otherwise, the node logs every write
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # leave the blocks, as after Ctrl-C
+    with suppress(KeyboardInterrupt):
+        run(sys.argv[1])

@@ -52,7 +52,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "objects of the library": python.render_api_objects,
     "other types": python.render_type_aliases,
     "backups": partial(python.render_module, raftfs.backup),
-    "servers": partial(python.render_names, "Node", "NodeConfig", "LocalCluster"),
+    "servers": partial(python.render_names, "Node", "NodeConfig", "NodeStatus", "LocalCluster"),
     "errors of the library": python.render_errors,
     "schema": schema.render_schema,
     "invariants of the tree": partial(schema.render_invariants, namespace),

@@ -10,7 +10,14 @@ from types import ModuleType
 from typing import Final
 
 SERVER_PACKAGES: Final = frozenset(
-    {"raftfs.fault_injection", "raftfs.interfaces.s3", "raftfs.server", "raftfs.testing", "raftfs.interfaces.webdav"}
+    {
+        "raftfs.embedded",
+        "raftfs.fault_injection",
+        "raftfs.interfaces.s3",
+        "raftfs.server",
+        "raftfs.testing",
+        "raftfs.interfaces.webdav",
+    }
 )
 """The packages that raftfs-client leaves out. ``deploy/client/hatch_build.py`` reads this."""
 

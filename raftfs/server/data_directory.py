@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
+LOCK_FILE: Final = "lock"
 _IDENTITY_FILE: Final = "node.json"
 
 
@@ -61,7 +62,7 @@ def lock(data_dir: Path) -> int:
     try:
         if not (data_dir / _IDENTITY_FILE).exists():
             fsync.make_directory(data_dir)  # its contents are durable only if its own entry is
-        fd = os.open(data_dir / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+        fd = os.open(data_dir / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     except PermissionError as error:
         raise explain_permission_error(error, data_dir) from error
     except OSError as error:

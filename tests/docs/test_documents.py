@@ -32,7 +32,6 @@ PAGES = (
     "docs/how-to/cli.md",
     "docs/how-to/sync.md",
     "docs/how-to/python.md",
-    "docs/how-to/embedding.md",
     "docs/how-to/http-api.md",
     "docs/how-to/data-protection.md",
     "docs/how-to/history.md",
@@ -62,6 +61,7 @@ MAIN_PAGES = (
 TESTED_ELSEWHERE = {
     "docs/examples/index.md": "tests/docs/test_example_programs.py",
     "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
+    "docs/how-to/embedding.md": "tests/embedded/test_guide.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
     "docs/how-to/testing.md": "tests/testing/test_plugin.py",

@@ -19,7 +19,7 @@ strict = True
 mypy_path = {root}
 follow_imports = silent
 # Third-party packages that have no type information, or that the development environment does not install.
-[mypy-boto3.*,botocore.*,dask.*,deltalake.*,duckdb.*,fsspec.*,numpy.*,obstore.*,pandas.*,polars.*,pyarrow.*,upath.*,xarray.*,zarr.*]
+[mypy-boto3.*,botocore.*,dask.*,deltalake.*,duckdb.*,fsspec.*,numpy.*,obstore.*,pandas.*,polars.*,pyarrow.*,store,upath.*,uvicorn.*,xarray.*,zarr.*]
 ignore_missing_imports = True
 """
 

@@ -50,6 +50,7 @@ STAGES = {
     "cluster": (
         "dashboard/",
         "django/",
+        "embedded/",
         "fsspec/",
         "mount/",
         "replication/",

@@ -123,3 +123,5 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """the problem and its remedy, if this node cannot find the members because they changed while it was offline"""
     rollback_ms: int = 0
     """when this node last detected that it runs on an older copy of its data directory, in Unix ms; 0 if never"""
+    is_removed: bool = False
+    """whether another member reports that this one was removed or replaced"""

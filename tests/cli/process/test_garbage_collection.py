@@ -4,7 +4,7 @@ import asyncio
 import gc
 import weakref
 
-from raftfs_cli.process.serving import collect_garbage_periodically
+from raftfs.common.process_tuning import collect_garbage_periodically
 
 
 class FailedRequest:

@@ -96,6 +96,8 @@ class PeerWelcome(msgspec.Struct, frozen=True):
     positions: list[m.LogPosition] = []
     rival_uptime_s: float | None = None
     paced: bool = False
+    removed: bool = False
+    """whether the receiver is rejected, and a configuration that is newer than its own lacks its data directory"""
 
 
 class _Peer(msgspec.Struct):
@@ -260,6 +262,16 @@ class PeerTransport:
         found = self._peers.get(peer)
         return found is not None and found.raft is not None
 
+    def outgoing_descriptors(self) -> list[int]:
+        """Return the file descriptors of the connections that this node has opened."""
+        connections: list[Connection] = []
+        for peer in self._peers.values():
+            connections += [client.connection for client in (peer.bulk, peer.control) if client is not None]
+            if peer.raft is not None:
+                connections.append(peer.raft)
+        sockets = [connection.get_extra_info("socket") for connection in connections if not connection.closed]
+        return [sock.fileno() for sock in sockets if hasattr(sock, "fileno")]
+
     def rejection_reason(self, peer: str) -> str | None:
         found = self._peers.get(peer)
         return None if found is None else found.rejection
@@ -370,7 +382,7 @@ class PeerTransport:
             connection.abort()
             return
         if (reason := self._check_hello(hello, connection)) is not None:
-            self._reject_hello(connection, reason)
+            self._reject_hello(connection, reason, removed=self._is_from_removed_member(hello, connection))
             self._log_rejection(hello.sender, connection, reason)
         elif (peer := self._peers[hello.sender]).guard.may_be_clone(hello.instance):
             connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the hello before its response
@@ -396,9 +408,13 @@ class PeerTransport:
         roster = self._roster
         return PeerWelcome(None, self._versions(), roster.uuid, roster.is_fresh(), instance=self._instance.describe())
 
-    def _reject_hello(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
+    def _reject_hello(
+        self, connection: Connection, reason: str, rival_uptime_s: float | None = None, *, removed: bool = False
+    ) -> None:
         """Reject a handshake without revealing anything about the members."""
-        welcome = msgspec.structs.replace(self._build_welcome(), refused=reason, rival_uptime_s=rival_uptime_s)
+        welcome = msgspec.structs.replace(
+            self._build_welcome(), refused=reason, rival_uptime_s=rival_uptime_s, removed=removed
+        )
         connection.send(msgspec.msgpack.encode(welcome))
         connection.close()
 
@@ -445,14 +461,25 @@ class PeerTransport:
         dialed_in, peer.dialed_in = peer.dialed_in, asyncio.Event()
         dialed_in.set()  # the member is up, so dial it now instead of waiting for the backoff
 
-    def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
-        """Return the reason to reject a handshake, or None."""
+    def _is_from_removed_member(self, hello: PeerHello, connection: Connection) -> bool:
+        if self._check_names(hello, connection) is not None:
+            return False
+        return self._roster.has_removed(hello.sender, hello.uuid, hello.configuration_index)
+
+    def _check_names(self, hello: PeerHello, connection: Connection) -> str | None:
+        """Return the reason to reject a handshake for its sender's certificate, its cluster or its receiver."""
         if self._tls is not None and hello.sender not in dns_names(connection.get_extra_info("peercert")):
             return f"the certificate is not issued for {hello.sender!r}"
         if hello.cluster_id != self._cluster_id:
             return f"this is cluster {self._cluster_id!r}, not {hello.cluster_id!r}"
         if hello.receiver != self._me:
             return f"this is member {self._me!r}, not {hello.receiver!r}; check the addresses of the members"
+        return None
+
+    def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
+        """Return the reason to reject a handshake, or None."""
+        if (wrong_name := self._check_names(hello, connection)) is not None:
+            return wrong_name
         incompatibility = find_incompatibility(self._me, self._versions(), hello.sender, hello.versions)
         if incompatibility is not None:
             return incompatibility
@@ -571,6 +598,7 @@ class PeerTransport:
                 incoming.abort()
         if welcome.configuration is not None:  # first: it may bind the member's name to another data directory
             self._roster.record_peer_configuration(welcome.configuration_index, welcome.configuration)
+        self._roster.record_removal_report(peer.id, welcome.removed)
         reason = welcome.refused
         if reason is None and welcome.versions is not None:
             reason = find_incompatibility(self._me, self._versions(), peer.id, welcome.versions)

@@ -53,6 +53,7 @@ class Roster:
         self._admitted_uuids: dict[str, str] = {me: uuid}  # by member name
         self._seen_empty: set[str] = set()  # members that were once seen without data
         self._candidate_uuids: dict[str, str] = {}  # learner → UUID of another directory that may take over its name
+        self._removal_reporters: set[str] = set()  # members whose last handshake said that this node was removed
 
     def __repr__(self) -> str:
         return f"<Roster of {self.me}: {', '.join(sorted(self.other_members))}; configuration of entry {self.index}>"
@@ -138,6 +139,28 @@ class Roster:
             f"directory. If {self.me} does not catch up by itself, list the current members (raftfs cluster status, "
             f"on {name}) in its configuration file, and restart it"
         )
+
+    def has_removed(self, name: str, uuid: str, index: int) -> bool:
+        """Return True if the configuration is newer than the one at ``index``, and lacks that member's directory."""
+        record = self.other_members.get(name)
+        is_listed = record is not None and uuid in (record.uuid, record.former_uuid)
+        return self.index > index and not is_listed
+
+    def record_removal_report(self, name: str, is_removed: bool) -> None:
+        """Record what the member ``name`` said about this node in a handshake; see ``has_removed``."""
+        own = self.configuration.get(self.me)
+        was_member = self.index > 0 and own is not None and own.uuid == self.uuid  # otherwise it waits to be added
+        if is_removed and was_member:
+            self._removal_reporters.add(name)
+        else:
+            self._removal_reporters.discard(name)
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether this node was removed or replaced. It is only reported, and never affects votes or data."""
+        if not self._removal_reporters or self.has_leader_contact():
+            return False
+        return not self._removal_reporters.isdisjoint(self.other_members)
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
         """Check a handshake from ``name`` with the data directory ``uuid``, which is ``fresh`` if it has no data.

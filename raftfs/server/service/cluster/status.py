@@ -31,6 +31,10 @@ WAITING_TO_JOIN: Final = (
     "this node has no data, and does not form a new cluster because %s shows that one was formed before. It waits for "
     "`raftfs cluster add` or `raftfs cluster replace`. If all members have lost their data, restore a backup"
 )
+_REMOVED: Final = (
+    "this node was removed from the cluster. Stop it; to join again, start it with an empty data directory and run "
+    "`raftfs cluster add`"
+)
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -284,19 +288,30 @@ class ClusterView:
 
     def readiness_checks(self) -> list[tuple[str, bool, str]]:
         """Return the local checks as (name, passed, explanation). The node is ready for traffic if all of them pass."""
+        return self._check_readiness(self._reader.applied_position().format, self._describe_chunks())
+
+    def readiness_problems(self, active_format: int) -> list[str]:
+        """Return the explanations of the readiness checks that fail. Any thread may call this."""
+        if self._consensus.status().is_removed:
+            return [_REMOVED]
+        return [text for _, has_passed, text in self._check_readiness(active_format, "") if not has_passed]
+
+    def _check_readiness(self, version: int, chunks_text: str) -> list[tuple[str, bool, str]]:
+        """This must not use the database reader, which belongs to the loop's thread."""
         status = self._consensus.status()
         lag = status.commit_index - status.applied_index
-        rejoining, version = self._consensus.rejoin_reason, self._reader.applied_position().format
+        rejoining = self._consensus.rejoin_reason
+        leader_id = None if status.is_removed else status.leader_id
         formed = version != UNDECIDED
         format_text = f"data format {version}" if formed else "the members have not agreed on a data format yet"
         return [
-            ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_missing_leader()}"),
+            ("leader", leader_id is not None, f"leader: {leader_id or self._describe_missing_leader(formed)}"),
             ("quorum", *self._quorum_contact_readiness(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
             ("format", formed, format_text),
             ("disk", *self._disk_readiness()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
-            ("chunks", True, self._describe_chunks()),  # missing chunks are read from peers, so this always passes
+            ("chunks", True, chunks_text),  # missing chunks are read from peers, so this always passes
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
 
@@ -334,8 +349,10 @@ class ClusterView:
         text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
-    def _describe_missing_leader(self) -> str:
-        if self._reader.applied_position().format == UNDECIDED and self._config.is_marked_as_formed:
+    def _describe_missing_leader(self, is_formed: bool) -> str:
+        if self._consensus.status().is_removed:
+            return f"none; {_REMOVED}"
+        if not is_formed and self._config.is_marked_as_formed:
             return f"none; {WAITING_TO_JOIN % self._config.formed_marker}"
         awaited = self._consensus.members_awaited_before_voting
         if not awaited:

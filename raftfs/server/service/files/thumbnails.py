@@ -7,7 +7,6 @@ process starts quickly, so it is not reused.
 from __future__ import annotations
 
 import asyncio
-import sys
 from asyncio.subprocess import PIPE, Process
 from collections import OrderedDict
 from contextlib import aclosing
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.interpreter import python_command
 from raftfs.errors import NoThumbnail, Overloaded
 from raftfs.server.service.files.reads import OpenFile
 
@@ -77,8 +77,9 @@ async def _generate_thumbnail(opened: OpenFile) -> bytes | str:
     """Return the thumbnail, or the reason for a permanent failure. Other failures raise NoThumbnail or Overloaded."""
     if opened.stat.size > limits.THUMBNAIL_PICTURE_BYTES_MAX:
         return f"it has {opened.stat.size:,} bytes, and the limit is {limits.THUMBNAIL_PICTURE_BYTES_MAX:,}"
+    command = python_command("thumbnail", ["-I", _WORKER_SCRIPT])
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-I", _WORKER_SCRIPT, *map(str, _WORKER_ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
+        *command, *map(str, _WORKER_ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
     )
     try:
         # The worker limits its own CPU time; this timeout covers a busy machine or slow input.

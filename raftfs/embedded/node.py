@@ -1,0 +1,225 @@
+"""``Node``, which gives both ways to run an embedded node one interface."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import time
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, Generic, cast, overload
+
+from raftfs import limits
+from raftfs.client import AsyncClient, Client
+from raftfs.client.connections import Connection
+from raftfs.config import NodeConfig
+from raftfs.embedded.supervisor import NodeProcess
+from raftfs.errors import ConfigError, DeadlineExceeded, Unavailable
+from raftfs.server.node_status import NodeStatus
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    from raftfs.embedded.in_process import InProcessNode
+    from raftfs.server.service.service import Service
+
+    C = TypeVar("C", default=Any)  # the type of client, which the kind of block determines
+else:
+    from typing import TypeVar
+
+    C = TypeVar("C")
+
+_READY_POLL_S: Final = 0.05
+
+
+class Node(Generic[C]):
+    """Runs a node for the duration of a block: ``with Node(config) as node, node.client() as fs: ...``.
+
+    ``with`` runs it in a child process, which the application cannot stall, and which never outlives the application.
+    ``async with`` runs it on the current event loop; ``wait`` and ``wait_ready`` must then be awaited.
+
+    Entering the block raises ConfigError (invalid configuration or data directory), CorruptData (corruption on disk;
+    the message names the file), DataTooNew or DataTooOld (this release does not support the data format), or OSError (a
+    port cannot be bound). It does not wait for the other members.
+
+    If loading the data takes longer than ``probe_delay_s``, the node responds to ``/livez`` meanwhile, and rejects all
+    other requests as unavailable.
+    """
+
+    def __init__(self, config: NodeConfig, *, probe_delay_s: float = limits.LOADING_LISTEN_DELAY_S) -> None:
+        self.config = config
+        self._probe_delay_s = probe_delay_s
+        self._ca = None if config.client_tls is None else os.path.abspath(config.client_tls.ca)
+        self._run: NodeProcess | InProcessNode | None = None  # the current or last one
+        self._is_entered = False
+        self._owner_pid: int | None = None
+
+    def __repr__(self) -> str:
+        return f"<Node {self.config.id} of {self.config.cluster_id}, {self.url}>"
+
+    def __enter__(self) -> Node[Client]:
+        with self._starting():
+            self._run = NodeProcess(self.config, self._probe_delay_s)
+            self._run.start()
+        return cast("Node[Client]", self)
+
+    def __exit__(self, *_: object) -> None:
+        assert isinstance(self._run, NodeProcess)
+        self._is_entered = False
+        self._run.stop()
+
+    async def __aenter__(self) -> Node[AsyncClient]:
+        from raftfs.embedded.in_process import InProcessNode  # other applications and their workers need no server code
+
+        with self._starting():
+            self._run = InProcessNode(self.config, self._probe_delay_s)
+            await self._run.start()
+        return cast("Node[AsyncClient]", self)
+
+    async def __aexit__(self, *_: object) -> None:
+        self._is_entered = False
+        if self._on_loop is not None:
+            await self._on_loop.stop()
+
+    @property
+    def url(self) -> str:
+        """URL of the HTTP API."""
+        return "" if self._run is None else self._run.url
+
+    @property
+    def loading(self) -> bool:
+        """True while the node is loading its data and not serving requests: at startup, and after it has fetched a
+        state snapshot."""
+        return self._run is not None and self._run.loading
+
+    @property
+    def service(self) -> Service:
+        if self._on_loop is None:
+            raise AttributeError("only a node in an `async with` block has its service in this process")
+        return self._on_loop.service
+
+    def client(self, **options: Any) -> C:
+        """Return a new client that knows the members and the CA, and fails over. It is an ``AsyncClient`` if this
+        process entered the node with ``async with``, and otherwise a ``Client``. The node need not have been entered.
+
+        ``options`` are the keyword arguments of ``Client``, such as ``token``. The client uses neither the node's
+        certificate nor credentials from the environment.
+        """
+        if self._on_loop is not None:
+            return cast("C", self.async_client(**options))
+        return cast("C", Client(None, connection=self._connection(), **options))
+
+    def async_client(self, **options: Any) -> AsyncClient:
+        """Like ``client``, but always return an ``AsyncClient``."""
+        return AsyncClient(None, connection=self._connection(), **options)
+
+    def status(self) -> NodeStatus:
+        """Return the node's role, the leader, and whether the node is ready. Does not contact other members. Raises
+        Unavailable if the node's process does not respond within 5 seconds."""
+        if self._run is None:
+            return NodeStatus.inactive(self.config, "stopped", "this process has not started the node")
+        return self._run.status()
+
+    def describe(self) -> str:
+        """Return a one-line status: the node's id, its role, and the current leader."""
+        status = self.status()
+        if self._run is None or status.role == "stopped":
+            return status.summarize(self.config)
+        return self._run.describe()
+
+    def reload(self) -> None:
+        """Reload the certificate files for new connections. If they are invalid, the previous ones remain in use."""
+        if self._run is not None:
+            self._run.reload()
+
+    @overload
+    def wait(self: Node[AsyncClient]) -> Coroutine[Any, Any, None]: ...
+
+    @overload
+    def wait(self: Node[Client]) -> None: ...
+
+    def wait(self) -> Any:
+        """Wait until the node fails, and raise the error that stopped it. Return if another thread or task leaves the
+        block. Cancelling or interrupting this call does not stop the node."""
+        if self._run is None or not self._is_owner:
+            raise RuntimeError("only the process that has entered the node's block can wait for it")
+        return self._run.wait()
+
+    @overload
+    def wait_ready(self: Node[AsyncClient], timeout: float | None = None) -> Coroutine[Any, Any, NodeStatus]: ...
+
+    @overload
+    def wait_ready(self: Node[Client], timeout: float | None = None) -> NodeStatus: ...
+
+    def wait_ready(self, timeout: float | None = None) -> Any:
+        """Wait until the cluster has a quorum and this node serves requests, and return the ``NodeStatus``.
+
+        Raises DeadlineExceeded, with the reason, after ``timeout`` seconds; None waits indefinitely. Raises ConfigError
+        if the node was removed from the cluster, and Unavailable if it has stopped or failed.
+        """
+        deadline_s = math.inf if timeout is None else time.monotonic() + timeout
+        if self._on_loop is not None:
+            return self._wait_ready_on_loop(deadline_s)
+        while (status := self._poll_readiness(deadline_s)) is None:
+            time.sleep(_READY_POLL_S)
+        return status
+
+    async def _wait_ready_on_loop(self, deadline_s: float) -> NodeStatus:
+        while True:
+            if (status := self._poll_readiness(deadline_s)) is not None:
+                return status
+            await asyncio.sleep(_READY_POLL_S)
+
+    def _poll_readiness(self, deadline_s: float) -> NodeStatus | None:
+        """Return the status if the node is ready, or None if the caller should keep waiting."""
+        try:
+            status = self.status()
+        except Unavailable as error:  # the machine may only be overloaded
+            status = NodeStatus.inactive(self.config, "loading", error.detail)
+        if status.ready:
+            return status
+        detail = f"node {status.id} is not ready: {status.reason}"
+        if status.role == "removed":
+            raise ConfigError(detail)
+        if status.role == "stopped":
+            raise Unavailable(detail)
+        if time.monotonic() >= deadline_s:
+            raise DeadlineExceeded(detail)
+        return None
+
+    @property
+    def _is_owner(self) -> bool:
+        return os.getpid() == self._owner_pid
+
+    @property
+    def _on_loop(self) -> InProcessNode | None:
+        """The node that this process has entered with ``async with``."""
+        if isinstance(self._run, NodeProcess) or not self._is_owner:
+            return None
+        return self._run
+
+    @contextmanager
+    def _starting(self) -> Iterator[None]:
+        if self._is_entered:
+            raise ConfigError(f"node {self.config.id} is already running; leave its block before you enter it again")
+        self._is_entered = True
+        self._owner_pid = os.getpid()
+        try:
+            yield
+        except BaseException:
+            self._is_entered = False
+            self._run = None
+            raise
+
+    def _connection(self) -> Connection:
+        """Return the members' URLs and the CA. A connection with a name takes no credentials from the environment."""
+        members = {member.id: member.url for member in self.config.members}
+        with suppress(Unavailable):
+            members = dict(self.status().members)
+        own_url = members.pop(self.config.id, None)
+        urls = list(members.values())
+        if own_url is not None:
+            has_assigned_port = self.url and own_url.endswith(":0")
+            urls.insert(0, self.url if has_assigned_port else own_url)
+        return Connection(f"embedded:{self.config.cluster_id}", tuple(urls), ca=self._ca)

@@ -1,0 +1,81 @@
+"""Configurations of embedded nodes, and applications that run them."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import textwrap
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from subprocess import PIPE
+
+from raftfs import NodeConfig
+from raftfs.common.net.addresses import split_address
+from raftfs.config import MemberConfig
+from raftfs.errors import ConfigError
+from raftfs.server.data_directory import lock
+from raftfs.testing.ports import free_ports, is_port_free
+from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.system.security.token_requests import AUTH
+from tests.system.tls.invalid_certificates import valid_certificate
+
+WAIT_S = 120
+PRELUDE = """
+import asyncio, ctypes, logging, os, signal, sys, time
+import raftfs
+config = raftfs.NodeConfig.model_validate_json(sys.argv[1])
+"""
+
+
+def configure(folder: Path, count: int = 1, *, is_secured: bool = False) -> list[NodeConfig]:
+    ports = free_ports(2 * count)
+    scheme = "https" if is_secured else "http"
+    members = [
+        MemberConfig(id=f"n{n}", url=f"{scheme}://127.0.0.1:{ports.pop()}", peer=f"127.0.0.1:{ports.pop()}")
+        for n in range(1, count + 1)
+    ]
+    configs = []
+    for member in members:
+        keys = {"cluster_id": "app", "members": members, "reserve_bytes": SMALL_RESERVE_BYTES}
+        if is_secured:
+            files = valid_certificate(folder / "ca", member.id).model_dump()
+            keys |= {"peer_tls": files, "client_tls": files, "auth": AUTH}
+        configs.append(NodeConfig(id=member.id, data_dir=folder / member.id, **keys))
+    return configs
+
+
+def is_released(config: NodeConfig) -> bool:
+    """Return True if no process holds the node's lock or ports."""
+    try:
+        os.close(lock(config.data_dir))
+    except ConfigError:
+        return False
+    return all(is_port_free(split_address(address)[1]) for address in (config.client_address, config.peer_address))
+
+
+def child_pids(pid: int) -> set[int]:
+    found = set()
+    for file in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            found.update(map(int, file.read_text().split()))
+    return found
+
+
+@contextmanager
+def application(config: NodeConfig, source: str, first: str = "") -> Iterator[subprocess.Popen[str]]:
+    """Run a program in which ``config`` is defined. At the end, kill it and its forks."""
+    program = first + PRELUDE + textwrap.dedent(source)
+    command = [sys.executable, "-u", "-W", "always::ResourceWarning", "-c", program, config.model_dump_json()]
+    with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True, process_group=0) as process:
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+def expect(process: subprocess.Popen[str], line: str) -> None:
+    assert (process.stdout.readline() or process.stderr.read()) == f"{line}\n"
