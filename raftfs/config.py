@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Self, TypeAlias
@@ -27,14 +26,14 @@ from pydantic import (
 
 from raftfs import limits
 from raftfs.common import amounts
-from raftfs.common.disk import remote_spellings, text_files
+from raftfs.common.disk import remote_spellings, toml_files
 from raftfs.common.net.addresses import NEEDS_BRACKETS, lacks_brackets, names_this_machine
 from raftfs.common.net.addresses import in_the_clear as in_the_clear
 from raftfs.common.net.addresses import is_loopback as is_loopback
 from raftfs.common.net.addresses import split_address as split_address
 from raftfs.errors import ConfigError as ConfigError
 from raftfs.errors import InvalidRequest
-from raftfs.models.validation import wrong_fields
+from raftfs.models.validation import match_case_of_choices, wrong_fields
 
 LogLevel = Annotated[
     str,
@@ -71,6 +70,12 @@ class ConfigModel(BaseModel):
             error.add_note(wrong_fields(error, model))
             raise
 
+    @field_validator("*", mode="before")
+    @classmethod
+    def _accept_choices_in_any_case(cls, value: object, info: ValidationInfo) -> object:
+        assert info.field_name is not None
+        return match_case_of_choices(value, cls.model_fields[info.field_name].annotation)
+
     @model_validator(mode="after")
     def _validate(self) -> Self:
         self._check()
@@ -89,7 +94,7 @@ class ConfigModel(BaseModel):
         """Read a TOML file; ``overrides`` that are not None replace its keys. Raises ConfigError, which names the file,
         the key and the problem."""
         try:
-            values = tomllib.loads(text_files.read(path))
+            values = toml_files.read(path)
         except OSError as error:
             raise ConfigError(f"cannot read configuration {path}: {error.strerror}") from error
         except ValueError as error:

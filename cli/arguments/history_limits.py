@@ -22,7 +22,7 @@ HistoryLimits = Mapping[str, int | None]
 
 def parse_age_limit(given: object) -> int | None:
     """Raises InvalidRequest."""
-    if given == "unlimited":
+    if str(given).lower() == "unlimited":
         return None
     age_s = parse_whole_seconds(str(given))
     if age_s > limits.HISTORY_AGE_S_MAX:
@@ -32,7 +32,7 @@ def parse_age_limit(given: object) -> int | None:
 
 def parse_versions_limit(given: object) -> int | None:
     """Raises InvalidRequest."""
-    if given == "unlimited":
+    if str(given).lower() == "unlimited":
         return None
     versions = parse_count(str(given))
     if versions > limits.POLICY_VERSIONS_MAX:

@@ -57,11 +57,11 @@ def _parse_size(given: object) -> int:
 
 
 def _parse_bytes_limit(given: object) -> int | None:
-    return None if given == "unlimited" else parse_size(str(given))
+    return None if str(given).lower() == "unlimited" else parse_size(str(given))
 
 
 def _parse_files_limit(given: object) -> int | None:
-    return None if given == "unlimited" else parse_count(str(given))
+    return None if str(given).lower() == "unlimited" else parse_count(str(given))
 
 
 def _parse_max_age(given: object) -> object:

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from raftfs.client import environment
-from raftfs.common.disk import text_files
 from raftfs.errors import ConfigError
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_-]+")  # a single letter is a drive on Windows
@@ -96,10 +95,10 @@ def load() -> SavedConnections:
         return SavedConnections()
     if not os.path.lexists(path):  # also for a service whose HOME is another user's
         return SavedConnections()
-    import tomllib  # slow, and the fast path of ``raftfs cat`` uses this module
+    from raftfs.common.disk import toml_files  # slow, and the fast path of ``raftfs cat`` uses this module
 
     try:
-        return _parse_file(tomllib.loads(text_files.read(path)))
+        return _parse_file(toml_files.read(path))
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfigError(f"cannot read the connections in {path}: {reason}") from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import re
 from collections.abc import Callable, Sized
-from typing import Any, Final, ParamSpec, TypeVar, cast, get_args
+from typing import Any, Final, Literal, ParamSpec, TypeVar, cast, get_args, get_origin
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
@@ -45,6 +45,25 @@ def parse_json_body(model: type[Model], data: bytes) -> Model:
         return model.model_validate_json(data.removeprefix(codecs.BOM_UTF8), strict=True)
     except ValidationError as error:
         raise InvalidRequest(f"invalid request body: {wrong_fields(error, model)}") from None
+
+
+def match_case_of_choices(value: object, annotation: Any) -> object:
+    """Return ``value`` with each word spelled like the ``Literal`` of its type that differs from it only in case."""
+    if isinstance(value, str):
+        spellings = {choice.lower(): choice for choice in _choices_in_annotation(annotation)}
+        return spellings.get(value.lower(), value)
+    if isinstance(value, list):
+        return [match_case_of_choices(item, annotation) for item in value]
+    if isinstance(value, dict) and len(models := _models_in_annotation(annotation)) == 1:
+        types = {name: field.annotation for name, field in models[0].model_fields.items()}
+        return {name: match_case_of_choices(item, types.get(name)) for name, item in value.items()}
+    return value
+
+
+def _choices_in_annotation(annotation: Any) -> list[str]:
+    if get_origin(annotation) is Literal:
+        return [choice for choice in get_args(annotation) if isinstance(choice, str)]
+    return [choice for each in get_args(annotation) for choice in _choices_in_annotation(each)]
 
 
 def wrong_fields(error: ValidationError, model: type[BaseModel]) -> str:

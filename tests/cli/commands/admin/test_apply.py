@@ -291,3 +291,40 @@ def test_invalid_file_is_rejected_with_the_reason(tmp_path: Path, text: str, mes
     with pytest.raises(ConfigError, match=message) as raised:
         load_apply_file(tmp_path / "store.toml")
     assert SECRET not in str(raised.value)
+
+
+def test_choices_are_accepted_in_any_case(tmp_path: Path) -> None:
+    file = tmp_path / "apply.toml"
+    file.write_text("""
+        [[directories]]
+        path = "/photos"
+        public = "READ"
+        quota_bytes = "Unlimited"
+        history_age = "UNLIMITED"
+        ownership = "objectwriter"
+        object_lock = true
+        default_retention = { mode = "GOVERNANCE", days = 1 }
+        cors = [{ origins = ["*"], methods = ["get"] }]
+        tags = { public = "READ" }
+    """)
+    [spec] = load_apply_file(file).directories
+    assert (spec.public, spec.ownership, spec.default_retention.mode) == ("read", "ObjectWriter", "governance")
+    assert (spec.cors[0].methods, spec.quota_bytes, spec.tags) == (["GET"], None, {"public": "READ"})
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ('path =\u00a0"/a"', r"no-break space \(U\+00A0\); replace it with an ordinary space"),
+        ('\u00a0path = "/a"', "no-break space"),
+        ('path\u202f= "/a"', "narrow no-break space"),
+        ('path = "/a"\u200b', "zero width space .* delete"),
+        ("path = \u201c/a\u201d", "quotation mark .* straight quote"),
+        ('path = "/a\u00a0b" c', r"column \d+\)$"),
+    ],
+)
+def test_look_alike_character_is_named(tmp_path: Path, line: str, cause: str) -> None:
+    file = tmp_path / "apply.toml"
+    file.write_text(f"[[directories]]\n{line}\n", encoding="utf-8")
+    with pytest.raises(ConfigError, match=f"line 2.*{cause}"):
+        load_apply_file(file)
