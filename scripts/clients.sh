@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients.
+# Install the tests' S3 clients and servers, and HTTP API clients, from npm, PyPI and conda-forge into .venv/clients.
 # If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
 # identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
@@ -45,6 +45,13 @@ javascript() {
         --prefix "$folder/$1" "${@:2}"
 }
 
+# python_program NAME VERSION: in an environment of its own, because its requirements conflict with those of raftfs.
+python_program() {
+    "${folder%/*}/bin/python" -m venv "$folder/$1"
+    "$folder/$1/bin/pip" install --quiet --quiet --disable-pip-version-check "$1==$2"
+    ln -sf "$folder/$1/bin/$1" "${folder%/*}/bin/"
+}
+
 mkdir -p "$folder"
 if [ "${1:-}" = --sign-in ]; then
     javascript oidc oidc-provider@9.16.1
@@ -72,6 +79,8 @@ if [ "${1:-}" = --bench ]; then
     exit
 fi
 javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3 minio@8
+javascript api openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5 tus-js-client@4
+install openapi-python-client python_program openapi-python-client 0.29.1
 conda mc minio-client
 conda seaweedfs seaweedfs
 conda garage garage

@@ -1,37 +1,93 @@
-"""The routes, headers, errors and JSON objects of the HTTP API, from the document that ``/openapi.json`` serves."""
+"""The routes, headers, errors and JSON objects of the HTTP API, from the declarations behind ``/openapi.json``."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
+from raftfs.server.api.protocol import parameters
+from raftfs.server.api.protocol.authors import WANTS_AUTHORS_HEADER
+from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_QUERY
+from raftfs.server.api.protocol.operations import ApiOperation, BodyFormat, Parameter, all_operations
 
 CLIENT_ONLY_CODES = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
+OBJECTS_PAGE = "http-objects.md"
+_READABLE_PATTERN_CHARACTERS_MAX = 48
+
+ROUTES_WITH_EXAMPLES = ("files", "dirs", "rename", "copy", "compose", "transactions", "history", "undelete", "watch")
+"""Each of their operations is a generated part of its own, which the page follows with an example."""
+
+APPLICATION_SECTIONS = {
+    "Uploads": ("uploads", "upload"),
+    "Archives and thumbnails": ("archive", "thumbnails"),
+    "Versions and retention": ("bookmark", "forget", "version-tags", "retention", "legal-hold"),
+    "Sharing": ("public", "shares", "share", "link"),
+    "Leases and locks": ("leases", "lease", "waiters", "locks"),
+    "Sign-in and personal keys": ("whoami", "providers", "provider", "session", "keys", "key", "temporary-keys"),
+}
+ADMIN_SECTIONS = {
+    "Buckets and directory settings": (
+        "buckets", "bucket", "policy", "quotas", "history-policies", "history-policy", "lifecycle", "object-lock",
+    ),
+    "Snapshots and undo": ("snapshots", "snapshot", "changes", "undo"),
+    "Tokens and users": (
+        "tokens", "token", "users", "user", "access-policies", "access-policy", "service-accounts", "service-account",
+    ),
+    "Single sign-on": ("bindings", "binding", "people", "person", "rejected-sign-ins"),
+    "Cluster": ("cluster",),
+    "Replication and backup status": ("follow", "backups"),
+    "Health and metadata": ("livez", "readyz", "metrics", "openapi", "page"),
+}  # fmt: skip
+INTERNAL_SECTIONS = {
+    "Backups and replicators": (
+        "export", "configuration", "counters", "backups/secrets", "follow/lag", "follow/changes", "follow/withhold",
+    ),
+    "Gateways": ("token/s3", "local-reads"),
+    "Mounts": ("delegations",),
+}  # fmt: skip
+_SECTION_BY_ROUTE = dict.fromkeys(ROUTES_WITH_EXAMPLES, "") | {
+    route: title
+    for title, routes in (APPLICATION_SECTIONS | ADMIN_SECTIONS | INTERNAL_SECTIONS).items()
+    for route in routes
+}
+
+_COMMON_QUERY = (
+    *parameters.READ_QUERY, *parameters.WRITE_QUERY, parameters.PARENTS, parameters.RECURSIVE, parameters.LIMIT,
+    parameters.CURSOR, parameters.PUBLIC, parameters.SKIP_PRUNED, *OBJECT_LOCK_QUERY,
+)  # fmt: skip
+_COMMON_HEADERS = (
+    parameters.TIMEOUT, parameters.IDEMPOTENCY_KEY, parameters.IF_MATCH, parameters.IF_ABSENT, parameters.DIGEST,
+    parameters.IN_PLACE_WRITE, WANTS_AUTHORS_HEADER,
+)  # fmt: skip
 
 
-def render_routes() -> str:
-    """Return a table with a row for each route. HEAD is omitted, because every GET route supports it."""
-    rows = [
-        (
-            link(f"{method} {path}"),
-            escape(operation["summary"]),
-            ", ".join(f"`{name}`" for name in _query_parameter_names(operation)),
-        )
-        for path, method, operation in _iter_operations()
-        if method != "HEAD"
-    ]
-    return table(("route", "description", "query parameters"), rows)
+def parts_with_examples() -> dict[str, Callable[[], str]]:
+    return {
+        f"{one.method.lower()} {one.route}": partial(_render_operation, one)
+        for one in _documented_operations()
+        if one.route in ROUTES_WITH_EXAMPLES
+    }
+
+
+def render_sections(titles: Iterable[str]) -> str:
+    blocks = []
+    for title in titles:
+        blocks.append(f"## {title}")
+        blocks += [_render_operation(one) for one in _documented_operations() if _section_of(one.route) == title]
+    return join(*blocks)
+
+
+def render_common_parameters() -> str:
+    return _parameter_table(_COMMON_QUERY, _COMMON_HEADERS)
 
 
 def render_headers() -> str:
-    responses = [response for *_, operation in _iter_operations() for response in operation["responses"].values()]
-    found = {
-        name: header["description"] for response in responses for name, header in response.get("headers", {}).items()
-    }
+    responses = [response for one in all_operations() for response in one.responses.values()]
+    found = {header.name: header.text for response in responses for header in response.headers}
     return table(("header", "description"), [(f"`{name}`", escape(words)) for name, words in sorted(found.items())])
 
 
@@ -49,85 +105,88 @@ def describe_error(error: type[RaftfsError]) -> str:
     return escape(f"{error.title}. {vars(error).get('__doc__') or ''}".strip())
 
 
-def render_operations() -> str:
-    """Return a section for each method of each route."""
-    return join(
-        *(
-            join(f"### `{method} {path}`", _render_operation(operation))
-            for path, method, operation in _iter_operations()
-        )
-    )
-
-
 def render_models() -> str:
     """Return a section for each JSON object."""
     schemas = document()["components"]["schemas"]
     return join(*(join(f"### `{name}`", _render_model(schema)) for name, schema in sorted(schemas.items())))
 
 
-def _iter_operations() -> Iterator[tuple[str, str, dict[str, Any]]]:
-    for path, methods in document()["paths"].items():
-        for method, operation in methods.items():
-            yield path, method.upper(), operation
+def _documented_operations() -> list[ApiOperation]:
+    """Omit each HEAD that only repeats its GET."""
+    get_handlers = {one.handler for one in all_operations() if one.method == "GET"}
+    return [one for one in all_operations() if one.method != "HEAD" or one.handler not in get_handlers]
 
 
-def _query_parameter_names(operation: dict[str, Any]) -> list[str]:
-    return [parameter["name"] for parameter in operation["parameters"] if parameter["in"] == "query"]
+def _section_of(route: str) -> str:
+    """A route such as ``cluster/leader`` belongs with ``cluster``, unless it is listed itself."""
+    for name in (route, route.partition("/")[0]):
+        if name in _SECTION_BY_ROUTE:
+            return _SECTION_BY_ROUTE[name]
+    raise LookupError(f"add the route {route} to a section in {__file__}")
 
 
-def _render_operation(operation: dict[str, Any]) -> str:
-    parameters = [
-        (f"`{one['name']}`", one["in"], escape(one["description"]), schema_text(one["schema"]) + _required_suffix(one))
-        for one in operation["parameters"]
-    ]
-    responses = [
-        (
-            status,
-            escape(response["description"]),
-            _render_media_types(response),
-            ", ".join(f"`{name}`" for name in response.get("headers", ())),
-        )
-        for status, response in operation["responses"].items()
-    ]
+def _render_operation(one: ApiOperation) -> str:
+    own_query = [each for each in one.query if each not in _COMMON_QUERY]
+    own_headers = [each for each in one.headers if each not in _COMMON_HEADERS]
+    common = [each.name for each in (*one.query, *one.headers) if each not in (*own_query, *own_headers)]
+    facts = []
+    if common:
+        facts.append(f"- Common parameters: {_code_list(common)}")
+    if one.body:
+        facts.append(f"- Body: {' or '.join(map(_body_text, one.body))}")
+    for status, response in sorted(one.responses.items()):
+        body = "" if response.content is None else f" ({_body_text(response.content)})"
+        facts.append(f"- {status}{body}: {escape(response.text)}")
+    if one.raises:
+        facts.append(f"- Errors: {_code_list(sorted({error.code for error in one.raises}))}")
     return join(
-        render_docstring(f"{operation['summary']} {operation.get('description', '')}".strip()),
-        table(("parameter", "location", "description", "type"), parameters),
-        f"Request body: {_render_media_types(operation['requestBody'])}." if "requestBody" in operation else "",
-        table(("status", "description", "body", "headers"), responses),
+        f"### `{one.method} {one.path}`",
+        render_docstring(f"{one.summary} {one.text}".strip()),
+        _parameter_table(own_query, own_headers),
+        "\n".join(facts),
     )
 
 
-def _required_suffix(parameter: dict[str, Any]) -> str:
-    return " (required)" if parameter.get("required") else ""
+def _code_list(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
 
 
-def _render_media_types(part: dict[str, Any]) -> str:
-    """Return the media types of a request or response body, grouped by their model."""
-    by_model: dict[str, list[str]] = {}
-    for media_type, content in part.get("content", {}).items():
-        by_model.setdefault(schema_text(content.get("schema", {})), []).append(f"`{media_type}`")
-    return "; ".join(f"{model} as {' or '.join(types)}".removeprefix("any as ") for model, types in by_model.items())
+def _body_text(body: BodyFormat) -> str:
+    if not isinstance(body, str):
+        return link(body.__name__, OBJECTS_PAGE)
+    return "bytes" if body == "*/*" else f"`{body}`"
+
+
+def _parameter_table(query: Iterable[Parameter], headers: Iterable[Parameter]) -> str:
+    rows = [(f"`{one.name}`", escape(one.text), _parameter_type(one)) for one in query]
+    rows += [(f"`{one.name}` header", escape(one.text), _parameter_type(one)) for one in headers]
+    return table(("parameter", "description", "type"), rows)
+
+
+def _parameter_type(parameter: Parameter) -> str:
+    text = schema_text(parameter.schema)
+    if parameter.required:
+        return f"{text}; required"
+    if default := parameter.schema.get("default"):
+        return f"{text}; default `{default}`"
+    return text
 
 
 def _render_model(schema: dict[str, Any]) -> str:
     required = schema.get("required", ())
     rows = [
-        (
-            f"`{name}`",
-            schema_text(field),
-            "" if name in required else f"`{json.dumps(field['default'])}`" if "default" in field else "",
-        )
+        (f"`{name}`", schema_text(field), "Required." if name in required else field.get("description", ""))
         for name, field in schema.get("properties", {}).items()
     ]
-    return join(render_docstring(schema.get("description", "")), table(("field", "type", "default"), rows))
+    return join(render_docstring(schema.get("description", "")), table(("field", "type", "notes"), rows))
 
 
-def schema_text(schema: dict[str, Any]) -> str:
+def schema_text(schema: Mapping[str, Any]) -> str:
     """Return a JSON schema in words: ``integer from 1``, ``list of `Entry` or null``."""
     if "$ref" in schema:
         return link(schema["$ref"].rpartition("/")[2])
-    if "anyOf" in schema:
-        return " or ".join(schema_text(each) for each in schema["anyOf"] if each != {"const": ""})
+    if alternatives := schema.get("anyOf") or schema.get("oneOf"):
+        return " or ".join(schema_text(each) for each in alternatives if each != {"const": ""})
     if "const" in schema:
         return f"`{schema['const']}`"
     if "enum" in schema:
@@ -135,7 +194,9 @@ def schema_text(schema: dict[str, Any]) -> str:
     kind = schema.get("type", "any")
     if kind == "array":
         return f"list of {schema_text(schema.get('items', {}))}"
-    if "pattern" in schema:
+    if schema.get("pattern") == parameters.PATH_SCHEMA["pattern"]:
+        return "path"
+    if 0 < len(schema.get("pattern", "")) <= _READABLE_PATTERN_CHARACTERS_MAX:
         return f"string matching `{schema['pattern']}`"
     low, above, high = (schema.get(name) for name in ("minimum", "exclusiveMinimum", "maximum"))
     is_whole = low is not None and low == int(low)  # older releases of pydantic write 0.0

@@ -15,7 +15,7 @@ from typing import Any, Literal, Union, get_args, get_origin
 
 import raftfs
 import raftfs.client
-from docs.references.http import describe_error
+from docs.references.http import OBJECTS_PAGE, describe_error
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
@@ -60,7 +60,7 @@ def render_api_objects() -> str:
     """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
     known = _api_objects()
     rows = [
-        (link(name, "http.md"), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
+        (link(name, OBJECTS_PAGE), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
         for name in sorted(raftfs.__all__)
         if name in known
     ]
@@ -154,7 +154,7 @@ def render_callable(call: Callable[..., Any], name: str) -> str:
     signature = _format_signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     mentioned = set(re.findall(r"\w+", signature))
-    models = [link(each, "http.md") for each in _api_objects() if each in mentioned]
+    models = [link(each, OBJECTS_PAGE) for each in _api_objects() if each in mentioned]
     if "Progress" in mentioned:
         models.append(link("Progress"))
     return join(

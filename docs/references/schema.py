@@ -76,7 +76,7 @@ SECTIONS = {
         "binding": "The grants that follow from the claims of an identity provider.",
         "share": "Share links, public paths and bucket policies.",
         "owner": "The token that created each lease, share, token, quota and snapshot, and its account.",
-        "cors_origin": "The default CORS origins of S3 gateways.",
+        "cors_origin": "The CORS origins of the HTTP API, and the default ones of S3 gateways.",
     },
     "Coordination": {
         "outcome": "The result of each recent command that had an idempotency key.",

@@ -534,7 +534,8 @@ class Grant(_Request):
 class TokenRequest(_Request):
     """The body of ``POST /v1/tokens``. It must contain ``sha256``, ``certificate`` or ``s3_secret``.
 
-    - ``sha256``: the hash (in hexadecimal) of an access token. The token itself is not sent.
+    - ``sha256``: the hash (in hexadecimal) of an access token, including its prefix. The token itself is not sent.
+      It must be ``raftfs_`` followed by 32 random bytes in base64url without padding (43 characters).
     - ``certificate``: if true, the permissions apply to clients that present a certificate whose common name is
       ``name``.
     - ``requests_per_s``: the rate limit in requests per second; 0 means unlimited.
@@ -645,7 +646,8 @@ class Whoami(_Response):
 class ShareRequest(_Request):
     """The body of ``POST /v1/shares``. It must contain either ``sha256`` or ``public``.
 
-    - ``sha256``: the hash (in hexadecimal) of the share link's secret. The secret itself is not sent.
+    - ``sha256``: the hash (in hexadecimal) of the share link's secret. The secret itself is not sent. It must be 32
+      random bytes in base64url without padding (43 characters).
     - ``public``: if true, anyone can read the path, without a link.
     - ``expires_s``: the number of seconds until the share expires. Share links always expire; for a public path, expiry
       is optional.
@@ -1300,8 +1302,11 @@ class SettingsPatch(_Request):
     allow_anonymous_writes: int | None = Field(default=None, ge=0, le=1)
 
 
+CORS_ORIGIN_PATTERN: Final = r"\*|[a-z][a-z0-9+.-]*://[A-Za-z0-9_.:*\[\]-]+"
+
+
 class CorsOrigins(_Response):
-    """The origins that S3 gateways allow for buckets without CORS rules. Empty if the default is off."""
+    """The origins whose pages may use the HTTP API, and S3 buckets without CORS rules."""
 
     origins: list[str]
 
@@ -1317,7 +1322,7 @@ class CorsRequest(_Request):
     @model_validator(mode="after")
     def _check_origins(self) -> Self:
         for origin in self.origins:
-            if origin.count("*") > 1 or not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://[\w.:*\[\]-]+", origin, re.ASCII):
+            if origin.count("*") > 1 or not re.fullmatch(CORS_ORIGIN_PATTERN, origin):
                 raise ValueError(
                     f"{origin!r} is not an origin: use *, or a form such as https://app.example.org or "
                     "https://*.example.org, without a path or a final slash"

@@ -33,6 +33,7 @@ PAGES = (
     "docs/how-to/sync.md",
     "docs/how-to/python.md",
     "docs/how-to/http-api.md",
+    "docs/reference/http.md",
     "docs/how-to/data-protection.md",
     "docs/how-to/history.md",
     "docs/how-to/buckets.md",
@@ -55,6 +56,7 @@ MAIN_PAGES = (
     "README.md",
     "docs/getting-started/tutorial.md",
     "docs/how-to/python.md",
+    "docs/reference/http.md",
 )
 """The pages that CI has time for."""
 

@@ -302,7 +302,7 @@ def cors(
     ] = None,
     off: Annotated[bool, typer.Option("--off", help="Allow no origin.")] = False,
 ) -> None:
-    """Show or replace the origins whose web pages may send S3 requests for buckets that have no CORS rules."""
+    """Show or replace the origins whose web pages may use the HTTP API, and S3 buckets that have no CORS rules."""
     if off and origins:
         raise typer.BadParameter("cannot be combined with origins", param_hint="--off")
 

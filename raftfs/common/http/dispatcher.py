@@ -20,6 +20,7 @@ from typing import Final, Protocol
 from raftfs.common.http import header_names
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.body_collector import CollectionBudget
+from raftfs.common.http.cross_origin import OriginPolicy, is_cross_origin, route_cross_origin, share_with_origin
 from raftfs.common.http.error_disclosure import redact_error
 from raftfs.common.http.interned_headers import InternedHeaders
 from raftfs.common.http.monitoring import audit
@@ -101,6 +102,7 @@ class RequestDispatcher:
 
     def __init__(self, app: HttpApp, proxies: ReverseProxies = NO_PROXIES) -> None:
         self._app, self._proxies = app, proxies
+        self._origin_policy = app if isinstance(app, OriginPolicy) else None
         self.admission: AdmissionController | None = None  # set by the server
         self._endless_tasks: weakref.WeakSet[asyncio.Task[object]] = weakref.WeakSet()
         self.collection_budget = CollectionBudget()
@@ -124,6 +126,8 @@ class RequestDispatcher:
                 response.headers[TRANSFERRING] = "true"  # a retry would lose its place in the queue
             if request.client.folder:
                 _prefix_location_headers(request.client.folder, response)
+            if request.allowed_origin:
+                share_with_origin(response, request.allowed_origin)
             self.audit(request, response)
             if isinstance(response.body, bytes):
                 status = response.status
@@ -188,7 +192,11 @@ class RequestDispatcher:
         try:
             if rejection is not None:
                 raise rejection
-            if request.resume is None:
+            if is_cross_origin(request, self._proxies):  # never from the fast path
+                preflight = await route_cross_origin(request, self._proxies, self._origin_policy)
+                if preflight is not None:
+                    return preflight, b""
+            elif request.resume is None:
                 request.route_and_validate(self._proxies)
             endless = ROUTES[request.route].endless
             if endless and not writer.can_stream:

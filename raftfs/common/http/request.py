@@ -28,7 +28,7 @@ from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.http.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.net.tls import common_name
 from raftfs.common.protocol.write_frames import FramedWrite
-from raftfs.errors import Forbidden, InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed
+from raftfs.errors import InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed
 from raftfs.limits import QUERY_PARAMETERS_MAX, REQUEST_DEADLINE_S_MAX
 
 _ABSOLUTE_URL_PREFIX: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
@@ -123,7 +123,8 @@ class Request(msgspec.Struct, eq=False):
     subject: str = ""  # the member, token or snapshot concerned, for the audit log
     reveals_secrets: bool = False  # the response does, so the request is audited even if it is a read
     permission_changes: Mapping[str, list[str]] | None = None  # further fields of the audit record, such as "attach"
-    is_probe: bool = False  # a gateway asks whether a path is public, so a rejection is no denial and is not audited
+    is_probe: bool = False  # a server asks whether a path is public or an origin allowed, so a rejection is not audited
+    allowed_origin: str = ""  # of the page on another origin that may read the response
     bucket_stamp: str = ""  # for an error response; see ``protocol.headers.BUCKET_STAMP``
     disclosure: Disclosure = Disclosure.ALL  # how much of an error the response may show
     spare_key: str | None = None  # idempotency key that a forwarder added, because the client sent none
@@ -144,7 +145,7 @@ class Request(msgspec.Struct, eq=False):
         return ROUTES[self.route].methods[self.method]
 
     def route_and_validate(self, proxies: ReverseProxies = NO_PROXIES) -> None:
-        """Route the request and validate its head. Raises NoSuchRoute, MethodNotAllowed, Forbidden, InvalidPath,
+        """Route the request and validate its head. Raises NoSuchRoute, MethodNotAllowed, InvalidPath,
         InvalidRequest or PreconditionFailed."""
         raw = self.target
         if not raw.startswith("/") and (absolute := _ABSOLUTE_URL_PREFIX.match(raw)):
@@ -165,8 +166,6 @@ class Request(msgspec.Struct, eq=False):
             raise MethodNotAllowed(f"method {self.method} is not allowed on this route; allowed: {', '.join(methods)}")
         if len(set(map(str.lower, self.headers))) != len(self.headers):
             self._merge_repeated_headers()
-        if self.write:
-            self._reject_cross_origin_write(proxies)
         self._set_identity_and_deadline(*_parse_hops_and_timeout(self.headers))
 
     def route_for_fast_path(self) -> None:
@@ -239,20 +238,6 @@ class Request(msgspec.Struct, eq=False):
                 f"Tus-Resumable: version {version!r} is not supported; use {header_names.TUS_VERSION}"
             )
 
-    def _reject_cross_origin_write(self, proxies: ReverseProxies) -> None:
-        """Raise Forbidden for a cross-origin write. Browsers let any web page send some requests, even to the loopback
-        address, but reveal the page's origin in the ``Origin`` header."""
-        origin = self.headers.get("Origin")
-        if (
-            origin is not None
-            and self.hop_count() == 0
-            and not proxies.is_own_origin(origin, self.peer.address, self.headers)
-        ):
-            raise Forbidden(
-                f"cross-origin writes from {origin[:200]} are not allowed; if this server is behind a proxy, set "
-                "public_url to the proxy's URL"
-            )
-
     def remaining_s(self) -> float:
         return max(0.0, self.deadline - self.clock())
 
@@ -289,16 +274,20 @@ class Request(msgspec.Struct, eq=False):
         """Return a header's value as an integer from 0 to ``maximum``, or None if absent. Raises InvalidRequest."""
         return _parse_integer_header(self.headers, header, maximum)
 
-    def parse_query(self, allowed: Mapping[str, Schema]) -> None:
+    def parse_query(self, allowed: Mapping[str, Schema], *, ignore_unknown: bool = False) -> None:
         """Set ``query``. Raises InvalidRequest for an unknown, repeated or invalid parameter. Share links ignore
         unknown parameters, because mail and chat programs add their own. So does the dashboard's page, to which
         identity providers redirect."""
-        is_lenient = self.required_access is RequiredAccess.LINK or self.route == "page"
+        is_lenient = ignore_unknown or self.required_access is RequiredAccess.LINK or self.route == "page"
         self.query = QueryParameters(self._query_text, allowed, strict=not is_lenient)
 
     def has_parameter(self, name: str) -> bool:
         """Return True if the query has a parameter called ``name``. Works before ``parse_query``."""
         return name in self.target and any(p.partition("=")[0] == name for p in self._query_text.split("&"))
+
+    def has_flag(self, name: str) -> bool:
+        """Return True if a boolean parameter is true. Works before ``parse_query``. Raises InvalidRequest."""
+        return name in self.target and QueryParameters(self._query_text, {name: FLAG_SCHEMA}, strict=False).get(name)
 
     def text_parameter(self, name: str) -> str:
         """Return a parameter's value, or "". Works before ``parse_query``. Raises InvalidRequest."""

@@ -187,6 +187,10 @@ def find_route(path: str) -> tuple[str, str]:
     """Return the name of the matching route and its still-encoded parameter. Raises NoSuchRoute."""
     for prefix, size, name in _PREFIX_ROUTES:  # faster than the regex, and matches most requests
         if path.startswith(prefix):
+            # Generated clients encode an absolute path as one component. Two literal slashes stay an error, because
+            # they usually come from an empty variable.
+            if path.startswith(("/%2F", "/%2f"), size):
+                return name, path[size + 1 :]
             return name, path[size:]
     match = _ALL_ROUTES_REGEX.fullmatch(path)
     if match is None or match.lastindex is None:

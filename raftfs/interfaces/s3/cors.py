@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from raftfs import limits
 from raftfs.common.buckets import CorsRule
+from raftfs.common.http.cross_origin import matches_any_pattern
 from raftfs.common.http.request import is_digits
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import S3Request
@@ -68,19 +68,15 @@ def rules_to_xml(rules: list[CorsRule]) -> list[Value]:
     ]  # fmt: skip
 
 
-def _matches_any_pattern(patterns: Iterable[str], text: str) -> bool:
-    return any(re.fullmatch(re.escape(each).replace(r"\*", ".*"), text, re.IGNORECASE) for each in patterns)
-
-
 def response_headers(rules: list[CorsRule], request: S3Request) -> Mapping[str, str]:
     """Return the CORS response headers of the first rule that matches the request, or no headers if none does."""
     origin, is_preflight = request.header("Origin"), request.method == "OPTIONS"
     method = request.header("Access-Control-Request-Method") if is_preflight else request.method
     requested = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]
     for rule in rules:
-        if not (origin and _matches_any_pattern(rule.origins, origin) and method in rule.methods):
+        if not (origin and matches_any_pattern(rule.origins, origin) and method in rule.methods):
             continue
-        if is_preflight and not all(_matches_any_pattern(rule.headers, name) for name in requested):
+        if is_preflight and not all(matches_any_pattern(rule.headers, name) for name in requested):
             continue
         any_origin = "*" in rule.origins
         found = {"Access-Control-Allow-Origin": "*" if any_origin else origin, "Vary": _VARY}

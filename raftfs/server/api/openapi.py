@@ -17,6 +17,7 @@ from raftfs.common.http.response import PROBLEM_CONTENT_TYPE
 from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.thread_pool import to_thread
 from raftfs.models import Problem
+from raftfs.server.api.protocol.body_constraints import add_constraints
 from raftfs.server.api.protocol.operations import (
     ApiOperation,
     BodyFormat,
@@ -27,9 +28,11 @@ from raftfs.server.api.protocol.operations import (
     json_media_types,
     operation,
 )
-from raftfs.server.api.protocol.parameters import FORWARD, PATH_PARAMETERS, TIMEOUT
+from raftfs.server.api.protocol.parameters import FORWARD, TIMEOUT, path_parameter
 
 _JSON_TYPE: Final = "application/json"
+_BINARY_TYPE: Final = "application/octet-stream"  # the only binary type that openapi-python-client supports
+_OPERATION_TAG: Final = "op"
 _LOCATION: Final = Parameter("Location", "In a 307 response, the URL at which to repeat the request.", required=True)
 _API_DESCRIPTION: Final = (
     "The HTTP API of raftfs, a strongly consistent distributed file store replicated with Raft. Every node and every "
@@ -90,7 +93,7 @@ def _operation_json(one: ApiOperation, schemas: _ComponentSchemas) -> dict[str, 
     if one.required_access in (RequiredAccess.NOTHING, RequiredAccess.ANYONE):
         fields["security"] = []
     fields["parameters"] = [
-        *(_parameter_json(PATH_PARAMETERS[name], "path") for name in re.findall(r"{(\w+)}", one.path)),
+        *(_parameter_json(path_parameter(one.route, name), "path") for name in re.findall(r"{(\w+)}", one.path)),
         *(_parameter_json(parameter, "query") for parameter in one.query),
         *(_parameter_json(parameter, "header") for parameter in (*one.headers, TIMEOUT)),
     ]
@@ -134,11 +137,38 @@ def _response_json(spec: ResponseSpec, schemas: _ComponentSchemas) -> dict[str, 
     return fields
 
 
-class _SchemaWithoutFieldTitles(GenerateJsonSchema):
-    """A JSON schema generator that omits field titles, which would only repeat the field names."""
+class _SchemaForGenerators(GenerateJsonSchema):
+    """Generates JSON schemas from which the usual tools derive the right types."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
-        return False
+        return False  # it would only repeat the field's name
+
+    def model_schema(self, schema: Any) -> dict[str, Any]:
+        generated = super().model_schema(schema)
+        add_constraints(schema["cls"], generated)
+        for name, field in generated.get("properties", {}).items():
+            if "default" not in field:
+                continue
+            if name == _OPERATION_TAG:  # its default serves only Python's constructors
+                generated["required"] = [name, *generated.get("required", ())]
+                continue
+            # openapi-typescript makes a field with a default required, but requests and responses may omit it.
+            default = field.pop("default")
+            if default is not None:
+                field["description"] = f"Default: `{msgspec.json.encode(default).decode()}`."
+        return generated
+
+
+def _opaque_content(media_type: str, mode: JsonSchemaMode) -> dict[str, Any]:
+    """Describe a body without a model. Generators skip one that has no schema."""
+    if media_type.startswith("text/"):
+        return {media_type: {"schema": {"type": "string"}}}
+    if media_type in (_JSON_TYPE, "application/x-www-form-urlencoded"):
+        return {media_type: {"schema": {"type": "object", "additionalProperties": True}}}
+    content: dict[str, Any] = {_BINARY_TYPE: {"schema": {"type": "string", "format": "binary"}}}
+    if mode == "serialization":
+        content.setdefault(media_type, {})
+    return content
 
 
 class _ComponentSchemas:
@@ -152,7 +182,7 @@ class _ComponentSchemas:
             contents = (spec.content for spec in one.responses.values())
             used |= {(content, "serialization"): None for content in contents if isinstance(content, type)}
         self._references, schema = models_json_schema(
-            list(used), ref_template="#/components/schemas/{model}", schema_generator=_SchemaWithoutFieldTitles
+            list(used), ref_template="#/components/schemas/{model}", schema_generator=_SchemaForGenerators
         )
         self.components: dict[str, Any] = schema["$defs"]
 
@@ -161,7 +191,7 @@ class _ComponentSchemas:
         found: dict[str, Any] = {}
         for content in contents:
             if isinstance(content, str):
-                found[content] = {}
+                found |= _opaque_content(content, mode)
             else:
                 found |= {type: {"schema": self._references[content, mode]} for type in types}
         return found

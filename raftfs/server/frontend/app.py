@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final, Self
 
 from msgspec.structs import replace
+from multidict import CIMultiDict
 
-from raftfs.common.http import HttpMetrics, HttpServer, Request, Response, ReverseProxies
+from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response, ReverseProxies, header_names
+from raftfs.common.http.cross_origin import ALLOW_ORIGIN, REQUEST_METHOD
 from raftfs.common.http.host_names import AllowedHosts
 from raftfs.common.http.monitoring.accepted_callers import AcceptedCallers
 from raftfs.common.http.rate_limits import AddressRateLimiter
@@ -17,7 +20,9 @@ from raftfs.common.http.response import health_response
 from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.net.tls import Credentials, dialing_credentials, frontend_credentials, watch_certificate_files
 from raftfs.errors import Unavailable
+from raftfs.limits import CORS_ORIGINS_MAX
 from raftfs.server.dashboard.routes import page_response
+from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.fast_path import FrontendFastPath
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.node_directory import NodeDirectory
@@ -27,6 +32,7 @@ if TYPE_CHECKING:
     from raftfs.config import FrontendConfig
 
 _AUTH_CHECK_S_MAX: Final = 2.0
+_ORIGIN_CHECK_S_MAX: Final = 5.0
 _HEALTH_QUERY: Final = {"verbose": FLAG_SCHEMA}
 _READINESS_QUERY: Final = _HEALTH_QUERY | {"complete": FLAG_SCHEMA}  # a frontend has no data, so it lacks none
 _LOCAL_ROUTES: Final = {"livez": _HEALTH_QUERY, "readyz": _READINESS_QUERY, "metrics": {}, "page": {}}
@@ -48,6 +54,7 @@ class FrontendApp:
         self._hosts = hosts
         self.fast_path = FrontendFastPath(forwarder, self._rate_limiter, hosts)
         self._accepted_callers = AcceptedCallers()
+        self._accepted_origins: deque[str] = deque(maxlen=CORS_ORIGINS_MAX)
 
     async def respond(self, request: Request) -> Response:
         if request.required_access is not RequiredAccess.NOTHING:
@@ -82,6 +89,35 @@ class FrontendApp:
                 return self.metrics.scrape_response(request.headers.get("Accept", ""))
             case _:
                 return page_response(request)
+
+    async def allows_origin(self, request: Request) -> bool:
+        """While no node responds, a recently allowed origin stays allowed, so that its pages can see the errors."""
+        origin = request.headers["Origin"]
+        try:
+            response = await self._send_preflight_to_node(origin, request.hop_count())
+        except Unavailable:
+            if origin in self._accepted_origins:
+                return True
+            raise
+        if origin in self._accepted_origins:
+            self._accepted_origins.remove(origin)
+        if response.headers.get(ALLOW_ORIGIN) != origin:
+            return False
+        self._accepted_origins.append(origin)
+        return True
+
+    async def _send_preflight_to_node(self, origin: str, hops: int) -> Response:
+        """Ask as a browser does, because a frontend has no token to read the list with. Raises Unavailable."""
+        headers = CIMultiDict({"Origin": origin, REQUEST_METHOD: "GET", header_names.FORWARDED: str(hops)})
+        preflight = Request("OPTIONS", "/v1/whoami", headers, RequestBody(0, data=b""), _ORIGIN_CHECK_S_MAX)
+        preflight.route = "whoami"
+        preflight.deadline = preflight.clock() + preflight.timeout_s
+        response = await self._forwarder.read(preflight)
+        if response.status >= 500:
+            raise Unavailable(
+                f"no node can check the request's origin: {error_detail(response.headers, response.body)}"
+            )
+        return response
 
     async def _authenticate_via_node(self, request: Request) -> Response | None:
         """Have a node authenticate the caller. Return the node's error response, or None if the caller is accepted.

@@ -57,7 +57,7 @@ INVALID_REQUESTS = [
     ("GET", "/v1/files/a?revision=99999999999999999999", None, {}, 400, "invalid_request"),
     ("GET", "/v1/files/a?consistency=sometimes", None, {}, 400, "invalid_request"),
     ("GET", "/v1/files/a?consistency=bounded&max_staleness=nan", None, {}, 400, "invalid_request"),
-    ("GET", "/v1/files/a?max_staleness=3", None, {}, 400, "invalid_request"),
+    ("GET", "/v1/files/a?max_staleness=-3", None, {}, 400, "invalid_request"),
     ("GET", "/v1/files/a?consistency=%FF", None, {}, 400, "invalid_request"),
     ("GET", "/v1/dirs/?limit=0", None, {}, 400, "invalid_request"),
     ("GET", "/v1/dirs/?limit=1000000", None, {}, 400, "invalid_request"),

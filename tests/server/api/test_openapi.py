@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import Any
+from urllib.parse import urlencode
 
 import pytest
 
@@ -77,3 +78,41 @@ def test_references_match_the_schemas_and_operation_ids_are_unique() -> None:
 def test_declaring_an_unknown_route_raises() -> None:
     with pytest.raises(ValueError, match=r"ROUTES has no PUT /v1/whoami"):
         operation("PUT /v1/whoami", "Become somebody else.", responses={})
+
+
+async def test_sending_the_documented_defaults_changes_nothing(api: ApiDriver) -> None:
+    """Generated clients send them all."""
+    for one in OPERATIONS:
+        defaults = {each.name: str(each.schema["default"]).lower() for each in one.query if "default" in each.schema}
+        if not defaults or one.route == "watch":
+            continue
+        body = {} if one.body else b""
+        await api.send(one.method, sample_target(one), body)  # so that both requests below are repetitions
+        implicit = await api.send(one.method, sample_target(one), body)
+        explicit = await api.send(one.method, f"{sample_target(one)}?{urlencode(defaults)}", body)
+        assert explicit.status == implicit.status, describe(one)
+        if explicit.status == 400:
+            assert explicit.problem == implicit.problem, describe(one)
+
+
+async def test_max_staleness_is_accepted_with_every_consistency(api: ApiDriver) -> None:
+    for consistency in ("linearizable", "bounded", "stale"):
+        assert (await api("GET", f"dirs/?consistency={consistency}&max_staleness=600"))[0] == 200
+
+
+async def test_encoded_absolute_path_is_accepted_but_an_empty_component_is_not(api: ApiDriver) -> None:
+    assert (await api("PUT", "files/%2Fa%2Fb?parents", b"x"))[1]["path"] == "/a/b"
+    for target in ("files/%2fa/b", "dirs/%2F", "history/%2Fa%2Fb", "archive/%2Fa", "history-policies/%2Fa"):
+        assert (await api("GET", target))[0] == 200, target
+    for path in ("/a", "%2F%2Fa", "%2F/a", "%2F%2F"):
+        assert (await api("DELETE", f"dirs/{path}?recursive"))[1]["code"] == "invalid_path", path
+
+
+async def test_only_anonymous_downloads_of_public_files_ignore_unknown_parameters(api: ApiDriver) -> None:
+    await api("PUT", "files/logo?acl=public-read", b"x")
+    await api("PUT", "files/private", b"x")
+    assert await api("GET", "files/logo?v=2") == (200, b"x")
+    assert (await api("GET", "files/logo?v=2&revision=x"))[0] == 400
+    assert (await api("GET", "files/logo?v=2", Authorization="Bearer raftfs_x"))[0] == 400
+    assert (await api("DELETE", "files/logo?v=2"))[0] == 400
+    assert (await api("GET", "files/private?v=2"))[0] == 400

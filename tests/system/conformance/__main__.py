@@ -13,6 +13,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import urllib.request
 from pathlib import Path
 
 from raftfs.testing import LocalCluster
@@ -61,8 +62,12 @@ def run_schemathesis(url: str, arguments: list[str]) -> int:
     command = [str(Path(sys.executable).with_name("schemathesis")), "--config-file", str(CONFIG), "run"]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
     with tempfile.TemporaryDirectory() as directory:
+        # A node builds the document on the first request. On a busy machine, schemathesis would not wait for that.
+        request = urllib.request.Request(f"{url}/openapi.json", headers={"Raftfs-Timeout": "300"})
+        with urllib.request.urlopen(request) as response:
+            Path(directory, "openapi.json").write_bytes(response.read())
         done = subprocess.run(
-            [*command, f"{url}/openapi.json", *arguments], cwd=directory, env=environment, check=False
+            [*command, "openapi.json", "--url", url, *arguments], cwd=directory, env=environment, check=False
         )
     return done.returncode
 

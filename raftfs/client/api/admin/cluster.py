@@ -236,13 +236,13 @@ class Cluster(Namespace[C]):
 
     @call(was="cluster_cors")
     async def cors(self, *, timeout: float | None = None) -> list[str]:
-        """Return the origins that S3 gateways allow for buckets without CORS rules."""
+        """Return the origins whose pages may use the HTTP API, and S3 buckets without CORS rules."""
         return (await self._get("/v1/cluster/cors", CorsOrigins, timeout)).origins
 
     @call(was="set_cluster_cors")
     async def set_cors(self, origins: Iterable[str], *, timeout: float | None = None) -> None:
-        """Allow web pages from these origins, such as ``["https://*.example.org"]`` or ``["*"]``, to send S3 requests
-        for buckets without CORS rules. An empty list turns this off. Raises Forbidden without ``admin:/``."""
+        """Allow web pages from these origins, such as ``["https://*.example.org"]`` or ``["*"]``, to use the HTTP API,
+        and S3 buckets without CORS rules. An empty list turns this off. Raises Forbidden without ``admin:/``."""
         body = build_model(CorsRequest, origins=list(origins))
         await self._send(json_request("PUT", "/v1/cluster/cors", body, timeout))
 

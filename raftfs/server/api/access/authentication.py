@@ -95,7 +95,7 @@ class Authenticator:
                 describe_public_read(request),
                 caller,
                 request.remaining_s(),
-                needs_quorum=request.has_parameter("public"),
+                needs_quorum=request.has_flag("public"),
             )
         if caller is None:
             raise rejection
@@ -110,7 +110,7 @@ class Authenticator:
         if trusted:
             client.address = request.headers.get(header_names.CLIENT, client.address)
         # A member has already counted the requests that it forwards.
-        if not members and not (trusted and request.has_parameter("peek")):
+        if not members and not (trusted and _is_upload_poll(request)):
             self._rate_limiter.count(client.address, is_renewal=request.is_renewal)
         return members, trusted
 
@@ -154,7 +154,8 @@ class Authenticator:
         digest = _bearer_token_digest(header)
         if digest is None:
             raise Unauthorized(
-                "the Authorization header does not contain a raftfs access token; expected Bearer raftfs_..."
+                "the Authorization header does not contain a raftfs access token: expected `Bearer raftfs_` followed "
+                "by exactly 43 letters, digits, - or _ (32 random bytes in base64url, without padding)"
             )
         return self._lookup_token(digest) or await self._access.authenticate(
             digest=digest, timeout_s=request.remaining_s()
@@ -172,7 +173,7 @@ async def run_as_caller(
 ) -> Response:
     """Run a handler with the caller's permissions and rate limit."""
     # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
-    with access.acting_as(caller, counted=not request.has_parameter("peek"), is_renewal=request.is_renewal):
+    with access.acting_as(caller, counted=not _is_upload_poll(request), is_renewal=request.is_renewal):
         try:
             await _require_route_access(access, caller, request)
             response = await handler(request)
@@ -196,6 +197,10 @@ async def _require_route_access(access: AccessControl, caller: Caller, request: 
             f"permission denied: this request requires a permission on at least one path, and {caller.name} "
             "has none (its token or certificate grants no role, such as reader, on any path)"
         )
+
+
+def _is_upload_poll(request: Request) -> bool:
+    return request.route == "upload" and request.has_flag("peek")
 
 
 def _record_for_audit(request: Request, caller: Caller) -> None:
@@ -231,7 +236,8 @@ def _auth_from_download_cookie(request: Request) -> str | None:
     cookies with every request, so another site could otherwise forge writes (CSRF)."""
     if request.route not in _DOWNLOAD_ROUTES or request.write:
         return None
-    if request.headers.get("Sec-Fetch-Site") == "same-site":  # SameSite admits other ports and sibling host names
+    # SameSite admits other ports and sibling host names.
+    if request.headers.get("Sec-Fetch-Site") in ("same-site", "cross-site"):
         return None
     for cookie in request.headers.get("Cookie", "").split(";"):
         name, _, token = cookie.strip().partition("=")

@@ -14,7 +14,7 @@ from raftfs.server.api.access.tokens import created_token_response, token_json
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, PERSON_SCHEMA
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import current_caller
 from raftfs.server.service.proposals import request_fingerprint
@@ -88,7 +88,7 @@ class PeopleRoutes(RouteGroup):
     @operation(
         "GET /v1/people",
         "List the sessions and personal keys of all people and workloads.",
-        query=(Parameter("person", "List only those of this person, given as `PROVIDER:SUB`."),),
+        query=(Parameter("person", "List only those of this person, given as `PROVIDER:SUB`.", PERSON_SCHEMA),),
         responses={200: ResponseSpec("The personal keys and then the sessions, each oldest first.", TokenList)},
     )
     async def list(self, request: Request) -> Response:

@@ -228,6 +228,9 @@ async def _read_text_preview(opened: OpenFile) -> bytes:
 def _has_password_cookie(request: Request, share: Share) -> bool:
     assert share.password is not None
     assert share.digest is not None
+    # SameSite would let pages on other ports and sibling host names embed the file. They may only link to it.
+    if request.headers.get("Sec-Fetch-Site") == "same-site" and request.headers.get("Sec-Fetch-Dest") != "document":
+        return False
     expected = f"{_COOKIE_NAME}={password_cookie_value(share.password, share.digest)}".encode()
     given = ";".join(request.headers.getall("Cookie", ())).split(";")
     return any(hmac.compare_digest(expected, each.strip().encode("utf-8", "replace")) for each in given)

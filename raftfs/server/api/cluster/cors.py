@@ -1,4 +1,4 @@
-"""``/v1/cluster/cors``: the origins that S3 gateways allow for buckets without CORS rules."""
+"""``/v1/cluster/cors``: the origins whose pages may use this API, and S3 buckets without CORS rules."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftfs.server.state.commands import SetCorsOrigins
 
 class CorsRoutes(RouteGroup):
     @operation(
-        "GET /v1/cluster/cors", "Get the default CORS origins of the S3 gateways.",
+        "GET /v1/cluster/cors", "Get the allowed CORS origins.",
         responses={200: ResponseSpec("The origins; none if the default is off.", CorsOrigins)},
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
@@ -21,7 +21,7 @@ class CorsRoutes(RouteGroup):
 
     @json_write_endpoint(
         "PUT /v1/cluster/cors",
-        "Set the origins that S3 gateways allow for buckets without CORS rules.",
+        "Set the origins whose pages may use this API, and S3 buckets without CORS rules.",
         text="Requires the `admin` role on `/`.",
         body=CorsRequest,
         responses={200: ResponseSpec("The origins were set.", CorsOrigins)},

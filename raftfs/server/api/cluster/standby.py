@@ -16,7 +16,7 @@ from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, int_schema
+from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, PATH_SCHEMA, int_schema
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role, readable_roots, require_history_access
 from raftfs.server.state import Reader
@@ -39,7 +39,7 @@ from raftfs.server.state.version_tables.withheld_versions import load_withheld_t
 _AFTER: Final = Parameter("after", "The `cursor` of the previous response.")
 _UNTIL: Final = Parameter("until", "Omit the changes that were made at later revisions.", int_schema())
 _WITHHELD_QUERY: Final = (
-    Parameter("path", "List only the entries at or below this path.", {"type": "string", "default": "/"}),
+    Parameter("path", "List only the entries at or below this path.", PATH_SCHEMA | {"default": "/"}),
     Parameter("after", "The `path` of the last entry of the previous page."),
     Parameter("after_id", "The `id` of that entry.", int_schema()),
 )

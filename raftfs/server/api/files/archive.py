@@ -22,7 +22,7 @@ from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
 from raftfs.server.api.protocol.entry_fields import content_disposition
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY, SKIP_PRUNED
+from raftfs.server.api.protocol.parameters import PATH_COMPONENT, READ_HEADERS, READ_QUERY, SKIP_PRUNED
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.download_limit import ActiveZipDownload
@@ -52,7 +52,9 @@ class ArchiveRoute(RouteGroup):
             *READ_QUERY,
             SKIP_PRUNED,
             Parameter(
-                "names", "Include only these paths, which are relative to the request path and separated by `//`."
+                "names",
+                "Include only these paths, which are relative to the request path and separated by `//`.",
+                {"type": "string", "pattern": f"^{PATH_COMPONENT}(?://?{PATH_COMPONENT})*/?$"},
             ),
         ),
         responses={

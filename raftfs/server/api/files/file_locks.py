@@ -12,7 +12,7 @@ from raftfs.server.api.files.writing import revision_headers
 from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.parameters import REVISION, int_schema
+from raftfs.server.api.protocol.parameters import PATH_SCHEMA, REVISION, int_schema
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.state import Claim
@@ -26,7 +26,7 @@ class FileLockRoutes(RouteGroup):
     @operation(
         "GET /v1/locks", "List the locks on a file.",
         query=(
-            Parameter("path", "The path of the file.", required=True),
+            Parameter("path", "The path of the file.", PATH_SCHEMA | {"minLength": 1}, required=True),
             Parameter("inode", "The file's inode number, as in `POST /v1/locks`.", int_schema()),
             Parameter("revision", "With `inode`, a revision at which the file had the given path.", int_schema()),
         ),
@@ -73,7 +73,7 @@ class FileLockRoutes(RouteGroup):
         "GET /v1/delegations",
         "List a lease's delegations and whether they have been recalled.",
         query=(
-            Parameter("lease", "The name of the lease.", required=True),
+            Parameter("lease", "The name of the lease.", PATH_SCHEMA | {"minLength": 1}, required=True),
             Parameter("token", "The fencing token of the lease.", int_schema(), required=True),
         ),
         responses={

@@ -13,7 +13,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import object_lock_json, to_retention
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import CURSOR, FRESHNESS_QUERY, LIMIT
+from raftfs.server.api.protocol.parameters import CURSOR, FRESHNESS_QUERY, LIMIT, PATH_SCHEMA
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
 from raftfs.server.state import DefaultRetention, LockedVersion, ObjectLockConfiguration, Reader
@@ -30,7 +30,10 @@ class ObjectLockRoutes(RouteGroup):
     @operation(
         "GET /v1/object-lock", "List the directories in which object lock is enabled.",
         text="The list omits directories in which you are not permitted to read anything.",
-        query=(*FRESHNESS_QUERY, Parameter("path", "List only the directory whose configuration covers this path.")),
+        query=(
+            *FRESHNESS_QUERY,
+            Parameter("path", "List only the directory whose configuration covers this path.", PATH_SCHEMA),
+        ),
         responses={200: ResponseSpec("The directories, sorted by path.", shapes.ObjectLockConfigList)},
     )  # fmt: skip
     async def list_configurations(self, request: Request) -> Response:
@@ -68,7 +71,7 @@ class ObjectLockRoutes(RouteGroup):
         "by another page; check `next`.",
         query=(
             *FRESHNESS_QUERY, LIMIT, CURSOR,
-            Parameter("path", "List only versions at or below this path.", {"type": "string", "default": "/"}),
+            Parameter("path", "List only versions at or below this path.", PATH_SCHEMA | {"default": "/"}),
         ),
         responses={200: ResponseSpec("One page of locked versions.", shapes.LockedVersionList)},
     )  # fmt: skip

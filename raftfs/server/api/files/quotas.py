@@ -12,7 +12,7 @@ from raftfs.errors import NotADirectory, NotFound
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT
+from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT, PATH_SCHEMA
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
 from raftfs.server.state import Reader
@@ -29,7 +29,7 @@ class QuotaRoutes(RouteGroup):
     @operation(
         "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
         text="A page can be short, or even empty, and still be followed by another page; check `next`.",
-        query=(*FRESHNESS_QUERY, LIMIT, Parameter("after", "The `next` value from the previous page.")),
+        query=(*FRESHNESS_QUERY, LIMIT, Parameter("after", "The `next` value from the previous page.", PATH_SCHEMA)),
         responses={200: ResponseSpec("One page of quotas, sorted by path.", models.QuotaList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:

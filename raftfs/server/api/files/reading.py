@@ -21,7 +21,7 @@ from raftfs.common.protocol.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.common.protocol.upload_names import private_owner
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.thread_pool import to_thread
-from raftfs.limits import FILE_BYTES_MAX, FRAMED_BODY_BYTES_MIN, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.limits import FILE_BYTES_MAX, FRAMED_BODY_BYTES_MIN, GLOB_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.server import state
 from raftfs.server.api.protocol.authors import (
     AUTHOR_HEADER,
@@ -40,6 +40,7 @@ from raftfs.server.api.protocol.parameters import (
     FORWARD,
     FRESHNESS_QUERY,
     LIMIT,
+    PATH_SCHEMA,
     PUBLIC,
     READ_CONDITIONS,
     READ_HEADERS,
@@ -85,10 +86,10 @@ _ORDER: Final = Parameter(
     "order",
     "With `keys`, sort like S3: bytewise by full path, with a trailing slash on directories. A recursive listing then "
     "omits non-empty directories that have no metadata. `next` is the last key; pass it as `after` to get the next "
-    "page.",
+    "page. `keys` excludes `cursor`, `glob`, `skip_pruned` and `time_ms`.",
     enum_schema("paths", "keys"),
 )
-_UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", {"type": "string"}, required=True)
+_UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", PATH_SCHEMA, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
 _CONTENT_RANGE: Final = Parameter(
@@ -181,7 +182,11 @@ class ReadRoutes(RouteGroup):
             CURSOR,
             RECURSIVE,
             SKIP_PRUNED,
-            Parameter("glob", "List only names that match this pattern, such as `*.csv` or `**/*.csv`."),
+            Parameter(
+                "glob",
+                "List only names that match this pattern, such as `*.csv` or `**/*.csv`. A slash requires `recursive`.",
+                {"type": "string", "minLength": 1, "maxLength": GLOB_BYTES_MAX},
+            ),
             _ORDER,
             Parameter(
                 "prefix", "With `order=keys`, list only keys that start with this prefix. It must not contain a slash."
@@ -238,7 +243,7 @@ class ReadRoutes(RouteGroup):
         text="Requires `list-uploads` on `path`. If `beginning` is as long as a generated name, `put` is enough.",
         query=(
             *FRESHNESS_QUERY, LIMIT,
-            Parameter("path", "List only uploads to this path or below it.", {"type": "string", "default": "/"}),
+            Parameter("path", "List only uploads to this path or below it.", PATH_SCHEMA | {"default": "/"}),
             Parameter("beginning", "List only uploads whose names start with this prefix."),
             Parameter("after", "The `next` value from the previous page."),
         ),
@@ -263,7 +268,7 @@ class ReadRoutes(RouteGroup):
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
         query=(
             *READ_QUERY, _EXPORT_LIMIT, CURSOR, SKIP_PRUNED,
-            Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
+            Parameter("path", "The path to export.", PATH_SCHEMA | {"default": "/"}),
             Parameter("data_since", "Include the content of small files that changed after this revision.",
                 int_schema()),
         ),
@@ -285,7 +290,7 @@ class ReadRoutes(RouteGroup):
         "`revision`; pass that as `since` to get the next page.",
         query=(
             *FRESHNESS_QUERY,
-            Parameter("path", "List only files at or below this path.", {"type": "string", "default": "/"}),
+            Parameter("path", "List only files at or below this path.", PATH_SCHEMA | {"default": "/"}),
             Parameter("since", "Start after this revision.", {**int_schema(), "default": 0}),
             Parameter("until", "End at this revision. Defaults to the current revision.", int_schema()),
         ),

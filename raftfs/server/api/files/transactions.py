@@ -47,7 +47,7 @@ _STORE_REVISIONS: Final = Parameter(
     "Declares that the `revision` of each part is a revision of the store. Without this header, a part that has "
     "`revision` and `length` but no `version` is rejected if a file with that revision later replaced the selected "
     "one.",
-    {"type": "string", "const": "true"},
+    {"type": "string", "enum": ["true"]},
 )
 
 

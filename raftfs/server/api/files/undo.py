@@ -37,8 +37,13 @@ class UndoRoutes(RouteGroup):
         "List the changes that one token or person has made, newest first.",
         text="Requires the `admin` role on `/`.",
         query=(
-            Parameter("author", "A token's name, `person:PROVIDER:SUB` or `root:root`. Required."),
-            Parameter("since", "List the changes after this revision. Required.", int_schema()),
+            Parameter(
+                "author",
+                "A token's name, `person:PROVIDER:SUB` or `root:root`.",
+                {"type": "string", "minLength": 1},
+                required=True,
+            ),
+            Parameter("since", "List the changes after this revision.", int_schema(), required=True),
             Parameter("until", "List the changes up to this revision: the `next` of the previous page.", int_schema()),
             LIMIT,
         ),

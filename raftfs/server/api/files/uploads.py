@@ -38,8 +38,9 @@ from raftfs.server.api.protocol.parameters import (
     FLAG_SCHEMA,
     IDEMPOTENCY_KEY,
     IF_ABSENT,
-    IF_MATCH,
+    IF_MATCH_ON_UPLOAD,
     PARENTS,
+    PATH_SCHEMA,
     UPLOAD_NAME_SCHEMA,
     WRITE_QUERY,
     int_schema,
@@ -52,12 +53,15 @@ from raftfs.server.state.commands import UploadPlan
 
 _DIGEST_BYTES: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
 _PATCH_MEDIA_TYPE: Final = "application/offset+octet-stream"
+_PLAIN_MEDIA_TYPE: Final = "application/octet-stream"  # generated clients cannot send the type of tus
 _BAD_CHECKSUM_STATUS: Final = 460
 _RESERVED_METADATA_KEYS: Final = ("path", "filename", "filetype")
 _METADATA_PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
 
 _SIZE_SCHEMA: Final = int_schema(0, limits.FILE_BYTES_MAX)
-_TUS_VERSION: Final = Parameter("Tus-Resumable", "The tus protocol version.", {"const": header_names.TUS_VERSION})
+_TUS_VERSION: Final = Parameter(
+    "Tus-Resumable", "The tus protocol version.", {"type": "string", "enum": [header_names.TUS_VERSION]}
+)
 _UPLOAD_LENGTH: Final = Parameter("Upload-Length", "The size of the file in bytes.", _SIZE_SCHEMA, required=True)
 _OFFSET: Final = Parameter(
     "Upload-Offset", "The number of bytes of the upload that are stored durably.", _SIZE_SCHEMA, required=True
@@ -67,9 +71,15 @@ _LOCATION: Final = Parameter(
     "Location", "The URL of the upload. It is relative if the request had a `Tus-Resumable` header.", required=True
 )
 _CONTENT_LOCATION: Final = Parameter("Content-Location", "The URL of the file that the completed upload created.")
-_UPLOAD_METADATA: Final = Parameter("Upload-Metadata", "Comma-separated pairs, each a key and a base64-encoded value.")
+_UPLOAD_METADATA: Final = Parameter(
+    "Upload-Metadata",
+    "Comma-separated pairs, each a key and a base64-encoded value.",
+    {"type": "string", "pattern": f"^(?: *(?:{_METADATA_PAIR.pattern} *)?(?:,|$))*$"},
+)
 _CHECKSUM: Final = Parameter(
-    "Upload-Checksum", "The algorithm (`sha1` or `sha256`), followed by the base64-encoded digest of the body."
+    "Upload-Checksum",
+    "The algorithm (`sha1` or `sha256`), followed by the base64-encoded digest of the body.",
+    {"type": "string", "pattern": "^(sha1 [A-Za-z0-9+/]{27}|sha256 [A-Za-z0-9+/]{43})=$"},
 )
 _STATE_HEADERS: Final = (_EXPIRES, _CONTENT_LOCATION)
 _NAME_PARAMETER: Final = Parameter(
@@ -78,7 +88,7 @@ _NAME_PARAMETER: Final = Parameter(
     UPLOAD_NAME_SCHEMA,
 )
 _STAGING_PARAMETERS: Final = (
-    Parameter("path", "The path that the data will be written to.", {"type": "string", "minLength": 1}, required=True),
+    Parameter("path", "The path that the data will be written to.", PATH_SCHEMA | {"minLength": 1}, required=True),
     Parameter(
         "upload", "A name for the upload, generated from at least 16 random bytes.", UPLOAD_NAME_SCHEMA, required=True
     ),
@@ -87,13 +97,13 @@ _STAGING_PARAMETERS: Final = (
         "sizes",
         f"Up to {limits.UPLOADS_TOGETHER_MAX} comma-separated sizes. The body is split into consecutive parts of these "
         "sizes, which become the uploads `NAME-0`, `NAME-1` and so on.",
-        {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"},
+        {"type": "string", "pattern": "^0*[1-9][0-9]*(,0*[1-9][0-9]*)*$"},
     ),
     Parameter(
         "source",
         "Copy the data from the file at this path, instead of receiving it in the body. The upload keeps the data even "
         "if the file is deleted. The other `source_` parameters are like the fields of a part in `POST /v1/compose`.",
-        {"type": "string", "minLength": 1},
+        PATH_SCHEMA | {"minLength": 1},
     ),
     Parameter("source_revision", "The revision of the store at which to read `source`.", int_schema()),
     Parameter("source_version", "The revision that `source` must have.", int_schema()),
@@ -143,8 +153,14 @@ class UploadRoutes(RouteGroup):
         "Start a resumable upload (tus 1.0).",
         text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
         "`Upload-Metadata` is used.",
-        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAME_PARAMETER, *OBJECT_LOCK_QUERY),
-        headers=(_TUS_VERSION, _UPLOAD_LENGTH, _UPLOAD_METADATA, IDEMPOTENCY_KEY, IF_MATCH, IF_ABSENT),
+        query=(
+            ACK,
+            PARENTS,
+            Parameter("path", "The path of the file.", PATH_SCHEMA),
+            _NAME_PARAMETER,
+            *OBJECT_LOCK_QUERY,
+        ),
+        headers=(_TUS_VERSION, _UPLOAD_LENGTH, _UPLOAD_METADATA, IDEMPOTENCY_KEY, IF_MATCH_ON_UPLOAD, IF_ABSENT),
         responses={201: ResponseSpec("The upload was created.", headers=(_LOCATION, _OFFSET, *_STATE_HEADERS))},
         raises=(*_COMMIT_ERRORS, TooLarge),
     )
@@ -271,9 +287,10 @@ class UploadRoutes(RouteGroup):
     @operation(
         "PATCH /v1/uploads/{upload}",
         "Append data to an upload. The file is created when the last byte arrives.",
+        text=f"A tus client, which sends `Tus-Resumable`, must use the content type `{_PATCH_MEDIA_TYPE}`.",
         query=WRITE_QUERY,
-        headers=(_TUS_VERSION, _OFFSET, _CHECKSUM),
-        body=_PATCH_MEDIA_TYPE,
+        headers=(_OFFSET, _CHECKSUM),
+        body=_PLAIN_MEDIA_TYPE,
         responses={
             204: ResponseSpec("The data is stored durably.", headers=(_OFFSET, *_STATE_HEADERS)),
             415: ResponseSpec("The request has an unsupported `Content-Type`.", models.Problem),
@@ -285,12 +302,13 @@ class UploadRoutes(RouteGroup):
     )
     def patch(self, request: Request) -> PreparedWrite:
         content_type = request.headers.get("Content-Type", "")
+        is_plain = content_type == _PLAIN_MEDIA_TYPE and "Tus-Resumable" not in request.headers
         offset = _parse_byte_count(request, "Upload-Offset")
         algorithm, digest = _parse_checksum(request)
         reject_encoded_body(request.headers)
 
         async def run() -> Response:
-            if content_type != _PATCH_MEDIA_TYPE:
+            if content_type != _PATCH_MEDIA_TYPE and not is_plain:
                 error = InvalidRequest(f"Content-Type must be {_PATCH_MEDIA_TYPE}, not {content_type!r}")
                 return problem_response(error, write=True, status=415)
             body = UploadBody(aiter(request.body), request.body.size, start=offset)

@@ -14,7 +14,15 @@ from raftfs.server.api.protocol.authors import author_json
 from raftfs.server.api.protocol.object_lock import object_lock_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import CURSOR, FLAG_SCHEMA, LIMIT, READ_HEADERS, READ_QUERY, int_schema
+from raftfs.server.api.protocol.parameters import (
+    CURSOR,
+    FLAG_SCHEMA,
+    LIMIT,
+    PATH_SCHEMA,
+    READ_HEADERS,
+    READ_QUERY,
+    int_schema,
+)
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state.queries.version_export import ExportedVersion, VersionExportPage, VersionExportRequest
 
@@ -29,7 +37,7 @@ class VersionExportRoute(RouteGroup):
             *READ_QUERY,
             LIMIT,
             CURSOR,
-            Parameter("path", "List this path and everything below it.", {"type": "string", "default": "/"}),
+            Parameter("path", "List this path and everything below it.", PATH_SCHEMA | {"default": "/"}),
             Parameter("paths", "List exactly these paths instead, joined with slashes: `/a/b//c`."),
             Parameter("after", "Start behind this path."),
             Parameter("until", "End with this path."),

@@ -15,7 +15,7 @@ from raftfs.limits import REVISIONS_MAX
 from raftfs.models import Bookmark
 from raftfs.server.api.protocol.authors import author_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, REVISION, int_schema
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, PATH_SCHEMA, REVISION, int_schema
 from raftfs.server.service.files.watches import Watch
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Change, Event, Reader
@@ -68,9 +68,9 @@ class WatchRoute(RouteGroup):
         "GET /v1/watch",
         "Stream every change below a path, exactly once and in order.",
         text="The response is an open-ended stream of server-sent events. Each event's `id` is a revision, and its "
-        "data is a `WatchEvent`.",
+        "data is a `WatchEvent`, except in the first event, `begin`, which has only the `revision`.",
         query=(
-            Parameter("prefix", "Watch this path and everything below it.", {"type": "string", "default": "/"}),
+            Parameter("prefix", "Watch this path and everything below it.", PATH_SCHEMA | {"default": "/"}),
             Parameter(
                 "since", "Start after this revision. By default, the stream starts with the next change.", int_schema()
             ),

@@ -40,6 +40,7 @@ from raftfs.server.api.protocol.parameters import (
     IDEMPOTENCY_KEY,
     IF_ABSENT,
     IF_MATCH,
+    IF_MATCH_ON_UPLOAD,
     IN_PLACE_WRITE,
     PARENTS,
     RECURSIVE,
@@ -100,7 +101,7 @@ class WriteRoutes(RouteGroup):
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
         query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
-        headers=(*_CONDITION_HEADERS, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
+        headers=(IDEMPOTENCY_KEY, IF_MATCH_ON_UPLOAD, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
         raises=(
@@ -178,7 +179,7 @@ class WriteRoutes(RouteGroup):
         "PATCH /v1/files/{path}",
         "Update a file's metadata with a JSON merge patch, or append to the file.",
         text="With `Raftfs-Append: true`, the body is appended to the file atomically. The file is created if it does "
-        "not exist.",
+        "not exist. `parents`, `upload`, `offset`, `Raftfs-Offset` and a body other than JSON require that header.",
         query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS),
         headers=(
             *_CONDITION_HEADERS,
@@ -186,7 +187,7 @@ class WriteRoutes(RouteGroup):
             Parameter(
                 header_names.APPEND,
                 "If `true`, append the body to the file instead of updating its metadata.",
-                {"enum": ["true", "false"]},
+                {"type": "string", "enum": ["true", "false"]},
             ),
             Parameter(
                 header_names.OFFSET,
@@ -201,7 +202,7 @@ class WriteRoutes(RouteGroup):
     def patch_file(self, request: Request) -> PreparedWrite:
         if is_append_request(request.headers):
             return self._prepare_append(request)
-        if header_names.OFFSET in request.headers or "parents" in request.query:
+        if header_names.OFFSET in request.headers or request.query.get("parents"):
             raise InvalidRequest(
                 f"{header_names.OFFSET} and the query parameter 'parents' require {header_names.APPEND}: true"
             )

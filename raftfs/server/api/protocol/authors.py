@@ -19,7 +19,7 @@ from raftfs.server.state.tables.authorship import load_authors
 WANTS_AUTHORS_HEADER: Final = Parameter(
     WANTS_AUTHORS,
     "Also report who made the last change. This requires read permission from a token, not from a share.",
-    {"type": "string", "const": "true"},
+    {"type": "string", "enum": ["true"]},
 )
 AUTHOR_HEADER: Final = Parameter(
     AUTHOR, f"With `{WANTS_AUTHORS}`, the `author` field of the `Entry`, if it has one, as percent-encoded JSON."

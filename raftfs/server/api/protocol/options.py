@@ -16,8 +16,10 @@ from raftfs.server.state import Claim
 def parse_read_options(request: Request) -> ReadOptions:
     query = request.query
     consistency = query.get("consistency")
-    if "max_staleness" in query and consistency != "bounded":
-        raise InvalidRequest("query parameter 'max_staleness' requires consistency=bounded")
+    if "max_staleness" not in query:
+        return ReadOptions(consistency, revision=query.get("revision"), timeout_s=request.remaining_s())
+    if consistency == "stale":  # a linearizable read meets any bound, but this one would not
+        consistency = "bounded"
     return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
 
 

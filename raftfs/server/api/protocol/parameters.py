@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.common.http import header_names
 from raftfs.common.http.request import FLAG_SCHEMA as FLAG_SCHEMA
 from raftfs.common.http.request import Schema
+from raftfs.common.net.tokens import TOKEN_NAME
 from raftfs.common.protocol.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, VERSION_ID
 from raftfs.common.protocol.headers import PUBLIC as PUBLIC_HEADER
 from raftfs.limits import REVISIONS_MAX
@@ -31,9 +32,10 @@ CONSISTENCY: Final = Parameter(
     enum_schema("linearizable", "bounded", "stale"),
 )
 MAX_STALENESS: Final = Parameter(
-    "max_staleness", "With `consistency=bounded`, the maximum staleness in seconds.",
-    {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX, "default": 10},
-)  # fmt: skip
+    "max_staleness",
+    "The maximum staleness in seconds; for `bounded`, 10 by default. It makes a `stale` read `bounded`.",
+    {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
+)
 AT_REVISION: Final = Parameter("revision", "Read the file tree as it was at this revision.", int_schema())
 FRESHNESS_QUERY: Final = (CONSISTENCY, MAX_STALENESS)
 READ_QUERY: Final = (*FRESHNESS_QUERY, AT_REVISION)
@@ -73,15 +75,23 @@ LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
 
 UPLOAD_NAME_SCHEMA: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
 
-PATH_PARAMETERS: Final = {
+PATH_COMPONENT: Final = r"(?:\.?[^/.\x00]|\.\.[^/\x00])[^/\x00]*"  # not . or ..; many languages have no lookahead
+PATH_SCHEMA: Final[dict[str, Any]] = {
+    "type": "string",
+    "pattern": f"^/?(?:{PATH_COMPONENT}(?:/{PATH_COMPONENT})*/?)?$",
+    "maxLength": limits.PATH_BYTES_MAX,
+}
+
+_PATH_PARAMETERS: Final = {
     parameter.name: parameter
     for parameter in (
         Parameter(
             "path",
-            "A percent-encoded path in the file tree. Slashes do not need to be encoded.",
-            {"type": "string", "minLength": 1, "maxLength": limits.PATH_BYTES_MAX},
+            "A path in the file tree, such as `a/b`, or `/a/b` as in an `Entry`. It is percent-encoded; of its "
+            "slashes, only a leading one has to be.",
+            PATH_SCHEMA | {"minLength": 1},
         ),
-        Parameter("name", "The name of the snapshot, token, share or lease.", {"type": "string", "minLength": 1}),
+        Parameter("name", "The name of the resource.", {"type": "string", "minLength": 1}),
         Parameter(
             "secret",
             "The secret of the share link. For a shared directory, it can be followed by a path within that directory.",
@@ -91,8 +101,25 @@ PATH_PARAMETERS: Final = {
         Parameter("upload", "The name of the upload, as returned in the `Location` header.", UPLOAD_NAME_SCHEMA),
     )
 }
+PERSON_SCHEMA: Final = {"type": "string", "pattern": "^[^:]+:.+$"}
+_NAME_SCHEMA_BY_ROUTE: Final[dict[str, Schema]] = {
+    "lease": PATH_SCHEMA | {"minLength": 1},
+    "waiters": PATH_SCHEMA | {"minLength": 1},
+    "person": PERSON_SCHEMA,
+    "user": {"type": "string", "pattern": f"^{TOKEN_NAME.pattern}$"},
+    "bucket": {"type": "string", "pattern": "^[A-Za-z0-9._-]{1,255}$"},
+    "snapshot": {"type": "string", "pattern": "^[^/]+$"},
+}
+
+
+def path_parameter(route: str, name: str) -> Parameter:
+    parameter = _PATH_PARAMETERS[name]
+    return Parameter(name, parameter.text, _NAME_SCHEMA_BY_ROUTE.get(route, parameter.schema))
+
 
 # Request headers.
+_ETAG: Final = r'\s*(?:(?:W/)?"[^\x00-\x20"\x7f]*"\s*)?'
+_ETAGS_SCHEMA: Final = {"type": "string", "pattern": rf"^(?:\*|{_ETAG}(?:,{_ETAG})*)$"}
 TIMEOUT: Final = Parameter(
     header_names.TIMEOUT, "The request timeout in seconds.",
     {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
@@ -102,13 +129,20 @@ IDEMPOTENCY_KEY: Final = Parameter(
     "A unique key for this write. A write that is retried with the same key is applied only once.",
     {"type": "string", "pattern": f"^[!-~]([ -~]{{0,{limits.IDEMPOTENCY_KEY_BYTES_MAX - 2}}}[!-~])?$"},
 )
-IF_MATCH: Final = Parameter("If-Match", "Proceed only if the current version has this ETag.")
+IF_MATCH: Final = Parameter(
+    "If-Match", "Proceed only if the current version has this ETag, including its quotes.", _ETAGS_SCHEMA
+)
+IF_MATCH_ON_UPLOAD: Final = Parameter(
+    IF_MATCH.name, "Replace only the version with this ETag.", {"type": "string", "pattern": '^"r[0-9]+"$'}
+)
 IF_ABSENT: Final = Parameter(
-    "If-None-Match", "Proceed only if the path does not exist.", {"type": "string", "const": "*"}
+    "If-None-Match", "Proceed only if the path does not exist.", {"type": "string", "enum": ["*"]}
 )
 READ_CONDITIONS: Final = (
-    Parameter("If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry."),
-    Parameter("If-None-Match", "Proceed only if the entry has none of these ETags."),
+    Parameter(
+        "If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry.", _ETAGS_SCHEMA
+    ),
+    Parameter("If-None-Match", "Proceed only if the entry has none of these ETags.", _ETAGS_SCHEMA),
     Parameter("If-Modified-Since", "Proceed only if the entry was modified after this date."),
     Parameter("If-Unmodified-Since", "Proceed only if the entry was not modified after this date."),
 )
@@ -139,7 +173,7 @@ AGE_MS: Final = Parameter(
 ENTRY_TYPE: Final = Parameter(
     header_names.ENTRY_TYPE,
     "Whether the entry is a file or a directory.",
-    {"enum": ["file", "directory"]},
+    {"type": "string", "enum": ["file", "directory"]},
     required=True,
 )
 READ_HEADERS: Final = (REVISION, STALE, AGE_MS)
@@ -147,7 +181,9 @@ _ENTRY_FIELD_HEADERS: Final = tuple(
     Parameter(name, f"The `{field}` field of the `Entry`.", int_schema(), required=True)
     for field, name in ENTRY_HEADERS.items()
 )
-_IS_PUBLIC: Final = Parameter(PUBLIC_HEADER, "Present if the `public` field of the `Entry` is true.", {"const": "true"})
+_IS_PUBLIC: Final = Parameter(
+    PUBLIC_HEADER, "Present if the `public` field of the `Entry` is true.", {"type": "string", "enum": ["true"]}
+)
 _FILE_ID: Final = Parameter(FILE_ID, "The `file_id` field of the `Entry`, unless it is the default.", int_schema())
 _NAMES_CHANGED_MS: Final = Parameter(
     NAMES_CHANGED_MS, "The `names_changed_ms` field of the `Entry`, unless it is 0.", int_schema()
@@ -156,7 +192,7 @@ IN_PLACE_WRITE: Final = Parameter(
     IN_PLACE,
     "If `true`, the file is modified instead of replaced: it keeps its `file_id`, and programs that have it open on a "
     "mount see the new content. Ignored before data format 6.",
-    {"enum": ["true", "false"]},
+    {"type": "string", "enum": ["true", "false"]},
 )
 VERSION_ID_HEADER: Final = Parameter(VERSION_ID, "The ID of the version or delete marker, if it has one.")
 STAT_HEADERS: Final = (

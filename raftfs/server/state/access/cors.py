@@ -1,4 +1,4 @@
-"""The cluster's default CORS origins, which S3 gateways allow for buckets that have no CORS rules."""
+"""The cluster's CORS origins, which apply to the HTTP API, and to S3 buckets that have no CORS rules."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""The HTTP API as other people's programs use it: generated clients, and a web page on another origin."""
