@@ -64,6 +64,7 @@ from raftfs.errors import (
     PreconditionFailed,
     RaftfsError,
     RangeNotSatisfiable,
+    Unavailable,
 )
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
@@ -354,11 +355,11 @@ class FileOperationsMixin(ListingMixin):
             if not isinstance(body, StreamBody):
                 return await send_body(self, request, body, checksum=checksum)
             if not parents:
-                await self._check_parent_directory(path)
+                await self._check_parent_directory(path, timeout)
             upload = BufferedUpload(self._transport, paths.normalize(path), ack=ack, checksum=checksum, timeout=timeout)
             return await send_stream(self, request, body, upload)
 
-    async def _check_parent_directory(self, path: StorePath) -> None:
+    async def _check_parent_directory(self, path: StorePath, timeout: float | None) -> None:
         """Raise NotFound or NotADirectory unless the parent of ``path`` is a directory.
 
         A server rejects a body of unknown length only at its end, possibly after gigabytes, so the client checks first.
@@ -368,9 +369,14 @@ class FileOperationsMixin(ListingMixin):
         if parent == paths.ROOT:
             return
         try:
-            is_directory = (await self.stat(parent)).type == "directory"
+            is_directory = (await self.stat(parent, timeout=timeout)).type == "directory"
         except NotFound:
             raise error_for_path(NotFound(f"there is no directory {parent}", outcome="not_applied"), path) from None
+        except (DeadlineExceeded, Unavailable) as error:
+            if timeout is None:
+                return
+            error.outcome = "not_applied"  # no time is left for the write
+            raise
         except RaftfsError:
             return
         if not is_directory:
@@ -687,7 +693,7 @@ class FileOperationsMixin(ListingMixin):
         if existing is None:
             if not options.get("parents"):
                 with adding_hints_to_errors(no_directory=_PARENTS_HINT):
-                    await self._check_parent_directory(normal)
+                    await self._check_parent_directory(normal, options.get("timeout"))
         elif "if_absent" in selected:
             raise error_for_path(AlreadyExists(f"{normal} already exists", outcome="not_applied"), normal)
         elif existing.type == "directory":

@@ -58,9 +58,10 @@ async def upload_delta(
     """
     if checksum or if_absent:  # a whole-file digest cannot be sent with a composed file
         return None
+    timeout = options.get("timeout")
     try:
-        parts = await _plan_delta_parts(client, path, file)
-        if parts is None or await _store_may_have_lost_chunks(client):
+        parts = await _plan_delta_parts(client, path, file, timeout)
+        if parts is None or await _store_may_have_lost_chunks(client, timeout):
             return None
         _attach_progress_callbacks(parts, file.on_progress, on_reused)
         return await client.compose(path, parts, **options)
@@ -68,10 +69,10 @@ async def upload_delta(
         return None
 
 
-async def _store_may_have_lost_chunks(client: StoreCalls) -> bool:
+async def _store_may_have_lost_chunks(client: StoreCalls, timeout: float | None) -> bool:
     """Return True if the store may reference chunks that no member has, as after a recovery. An upload repairs such a
     file only if it includes the unchanged chunks, so a delta upload must not be used then."""
-    members = (await Cluster(client).status()).members
+    members = (await Cluster(client).status(timeout=timeout)).members
     return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 
 
@@ -93,13 +94,15 @@ def _attach_progress_callbacks(
             note(number, done[number])
 
 
-async def _plan_delta_parts(client: StoreCalls, path: str, file: PathBody) -> list[Slice | _LocalFileRangeBody] | None:
+async def _plan_delta_parts(
+    client: StoreCalls, path: str, file: PathBody, timeout: float | None
+) -> list[Slice | _LocalFileRangeBody] | None:
     """Split the local file into parts for ``compose``: unchanged chunks of the stored version, and ranges to upload.
 
     Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
     and comparing them would take as long as uploading them.
     """
-    chunks, stored = await _fetch_chunk_list(client, path)
+    chunks, stored = await _fetch_chunk_list(client, path, timeout)
     known = {chunk.start: chunk for chunk in chunks_with_offsets(chunks) if chunk.start + chunk.length <= file.size}
     same: dict[int, bool] = {}
 
@@ -125,12 +128,14 @@ async def _plan_delta_parts(client: StoreCalls, path: str, file: PathBody) -> li
     return parts
 
 
-async def _fetch_chunk_list(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], Slice]:
+async def _fetch_chunk_list(
+    client: StoreCalls, path: str, timeout: float | None
+) -> tuple[list[tuple[str, int]], Slice]:
     """Return the digest and length of each chunk of a file, and a slice of all of that version. A directory has no
     chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:
-        page = await client.export_page(path, cursor=cursor, limit=1)
+        page = await client.export_page(path, cursor=cursor, limit=1, timeout=timeout)
         (entry,) = page.entries
         chunks += entry.chunks
         cursor = page.next
