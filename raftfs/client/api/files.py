@@ -25,6 +25,7 @@ from raftfs.client.api.file_objects.open_options import (
     check_write_options,
     select_options,
 )
+from raftfs.client.api.file_objects.read_holds import ReadHolds
 from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
@@ -190,12 +191,13 @@ class FileOperationsMixin(ListingMixin):
 
         - ``data``: bytes, a binary file object, or a synchronous or asynchronous iterable of bytes. An iterable is
           sent in parts, like a file from ``open``, so it survives the death of a server and may pause for up to a day.
+          ``Client`` runs the code of a file or synchronous iterable on the calling thread.
         - ``if_absent``: write only if the path does not exist; otherwise raise AlreadyExists.
         - ``if_match``: write only if the file has this revision (compare-and-swap); otherwise raise PreconditionFailed.
         - ``content_type``, ``metadata``: stored with the file.
         - ``parents``: create missing parent directories.
         - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
-        - ``checksum``: send a SHA-256 checksum for the server to verify. A seekable file is read twice for this.
+        - ``checksum``: send a SHA-256 checksum for the server to verify. A local file is read twice for this.
         - ``in_place``: modify the file instead of replacing it. It keeps its ``file_id``, so programs that have it open
           on a mount see the new content. This has no effect before data format 6.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
@@ -639,6 +641,10 @@ class FileOperationsMixin(ListingMixin):
 
     open = extended_method(_open)
 
+    @cached_property
+    def _read_holds(self) -> ReadHolds:
+        return ReadHolds(self._transport)
+
     async def _reader_for(self, path: StorePath, options: dict[str, Any]) -> AsyncReader:
         """Go through the earlier method if it takes these options, because a subclass may have overridden it."""
         start = self._start_reading if options else self.open_reader
@@ -674,9 +680,10 @@ class FileOperationsMixin(ListingMixin):
         consistency = options.get("consistency", "linearizable")
         query = encoding.read_query_params(consistency, options.get("max_staleness"), revision)
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            reader = AsyncReader(self._transport, await pin_file_version(self._transport, path, query, timeout))
-        if start > reader.size:
-            raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {reader.size} bytes")
+            pinned = await pin_file_version(self._transport, path, query, timeout)
+        if start > pinned.size:
+            raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {pinned.size} bytes")
+        reader = AsyncReader(self._transport, pinned, self._read_holds)
         if stop is not None:
             reader.size = min(reader.size, stop)
         await reader.seek(start)

@@ -60,15 +60,15 @@ class ReadBuffer(Generic[AnyStr]):
         self.length -= stop - start
         return piece[start:stop]
 
-    async def read(self, size: int, receive: Callable[[int], Awaitable[AnyStr]]) -> AnyStr:
-        if size < 0:
+    async def read(self, size: int | None, receive: Callable[[int], Awaitable[AnyStr]]) -> AnyStr:
+        if size is None or size < 0:
             size = sys.maxsize
         while self.length < size and (piece := await receive(size - self.length)):
             self.append(piece)
         return self.take(size)
 
-    async def readline(self, size: int, receive: Callable[[int], Awaitable[AnyStr]]) -> AnyStr:
-        if size < 0:
+    async def readline(self, size: int | None, receive: Callable[[int], Awaitable[AnyStr]]) -> AnyStr:
+        if size is None or size < 0:
             size = sys.maxsize
         length = 0  # of the line, as far as it has been searched
         index = 0

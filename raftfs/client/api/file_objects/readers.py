@@ -15,6 +15,7 @@ from typing import AnyStr, Generic, Self
 from raftfs import limits
 from raftfs.client.api.file_objects.open_files import OpenFile
 from raftfs.client.api.file_objects.read_buffer import ReadBuffer
+from raftfs.client.api.file_objects.read_holds import ReadHolds
 from raftfs.client.http.download import Download, PinnedVersion
 from raftfs.client.http.transport import Transport
 
@@ -26,7 +27,7 @@ class AsyncReader(OpenFile):
     """A file opened for reading bytes. ``async for`` iterates over its lines. A call that is cancelled or fails loses
     no data: the next one starts at the same position."""
 
-    def __init__(self, transport: Transport, pinned: PinnedVersion) -> None:
+    def __init__(self, transport: Transport, pinned: PinnedVersion, holds: ReadHolds) -> None:
         self._transport = transport
         self._pinned = pinned
         self._buffer = ReadBuffer(b"\n")
@@ -38,12 +39,14 @@ class AsyncReader(OpenFile):
         self.revision = pinned.revision
         """The revision of the store at which the file is read."""
         self.closed = False
+        self._holds = holds
+        holds.add(self, pinned)
 
     def __repr__(self) -> str:
         state = "closed" if self.closed else f"at byte {self.tell()} of {self.size}"
         return f"<AsyncReader of {self._pinned.target}, revision {self.revision}, {state}>"
 
-    async def read(self, size: int = -1) -> bytes:
+    async def read(self, size: int | None = -1) -> bytes:
         """Return up to ``size`` bytes, or the rest of the file if ``size`` is negative. Fewer bytes are returned only
         at the end of the file."""
         self._check_open()
@@ -56,7 +59,7 @@ class AsyncReader(OpenFile):
             self._buffer.append(await self._receive(size))
         return memoryview(self._buffer.take(size))
 
-    async def readline(self, size: int = -1) -> bytes:
+    async def readline(self, size: int | None = -1) -> bytes:
         """Return the next line with its line feed, or ``b""`` at the end of the file. If ``size`` is not negative,
         return at most that many bytes of the line."""
         self._check_open()
@@ -80,6 +83,7 @@ class AsyncReader(OpenFile):
         while self._buffer_end < self.size:
             self._check_open()
             if self._download is None:
+                self._holds.start_renewing()  # this may be another event loop than the one that opened the file
                 stop = min(self.size, self._buffer_end + max(wanted, self._readahead))
                 self._download = Download(self._transport, self._pinned, self._buffer_end, stop).chunks()
             if piece := await anext(self._download, None):
@@ -121,6 +125,7 @@ class AsyncReader(OpenFile):
     async def close(self) -> None:
         """Close the file, and its connection if one is in use."""
         self.closed = True
+        self._holds.remove(self)
         await self._restart_at(self.tell())
 
     def _check_open(self) -> None:
@@ -138,11 +143,11 @@ class AsyncTextReader(OpenFile):
         decoder = codecs.getincrementaldecoder(encoding)(errors)
         self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
 
-    async def read(self, size: int = -1) -> str:
+    async def read(self, size: int | None = -1) -> str:
         """Return up to ``size`` characters, or the remaining text if ``size`` is negative."""
         return await self._buffer.read(size, self._receive)
 
-    async def readline(self, size: int = -1) -> str:
+    async def readline(self, size: int | None = -1) -> str:
         """Return the next line with its line feed, or ``""`` at the end of the file. If ``size`` is not negative,
         return at most that many characters of the line."""
         return await self._buffer.readline(size, self._receive)

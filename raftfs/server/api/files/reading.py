@@ -21,7 +21,15 @@ from raftfs.common.protocol.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.common.protocol.upload_names import private_owner
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.thread_pool import to_thread
-from raftfs.limits import FILE_BYTES_MAX, FRAMED_BODY_BYTES_MIN, GLOB_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.limits import (
+    FILE_BYTES_MAX,
+    FRAMED_BODY_BYTES_MIN,
+    GLOB_BYTES_MAX,
+    OPEN_FILE_HOLD_S,
+    OPEN_FILE_RENEWAL_S,
+    PAGE_ENTRIES_DEFAULT,
+    PAGE_ENTRIES_MAX,
+)
 from raftfs.server import state
 from raftfs.server.api.protocol.authors import (
     AUTHOR_HEADER,
@@ -37,6 +45,7 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import (
     CURSOR,
+    FLAG_SCHEMA,
     FORWARD,
     FRESHNESS_QUERY,
     LIMIT,
@@ -89,6 +98,12 @@ _ORDER: Final = Parameter(
     "page. `keys` excludes `cursor`, `glob`, `skip_pruned` and `time_ms`.",
     enum_schema("paths", "keys"),
 )
+_HOLD: Final = Parameter(
+    "hold",
+    f"Protect the revision of this read from pruning for {OPEN_FILE_HOLD_S:g} seconds. Repeat the request with that "
+    f"`revision` every {OPEN_FILE_RENEWAL_S:g} seconds while you read the file. Requires `get-versions`.",
+    FLAG_SCHEMA,
+)
 _UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", PATH_SCHEMA, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
@@ -136,16 +151,19 @@ class ReadRoutes(RouteGroup):
     @operation(
         "HEAD /v1/files/{path}",
         "Get the attributes and metadata of a file or directory.",
-        query=(*READ_QUERY, PUBLIC, FORWARD),
+        query=(*READ_QUERY, PUBLIC, FORWARD, _HOLD),
         headers=(*READ_CONDITIONS, WANTS_AUTHORS_HEADER),
         responses={
             200: ResponseSpec("The file or directory exists.", headers=(*_FILE_HEADERS, AUTHOR_HEADER)),
             304: ResponseSpec("The entry has not been modified.", headers=STAT_HEADERS),
         },
-        raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
+        raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed, errors.Conflict),
     )
     async def head_file(self, request: Request) -> Response:
-        stat, info = await self.service.files.stat(request.path, parse_read_options(request))
+        read = parse_read_options(request)
+        stat, info = await self.service.files.stat(request.path, read)
+        if request.query.get("hold"):
+            self.service.files.hold_open_file(stat.path, info.revision if read.revision is None else read.revision)
         response = head_response(stat, info, request)
         response.headers.update(author_headers(request, self.service.reader, stat))
         return response

@@ -74,6 +74,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     storage_fault: str | None = None  # why it cannot write chunks or packs; see WriteHealth
     state_transfer: str | None = None  # its progress in fetching a state snapshot
     permission_problem: str | None = None  # see ChunkStore.permission_problem
+    has_open_files: bool = False  # some of ``held_revisions`` belong to files that clients have open
+    started_s: float = 0.0  # on its monotonic clock; only a change matters, which shows that it has restarted
 
     @property
     def can_store_data(self) -> bool:
@@ -100,6 +102,8 @@ class ClusterView:
         self._backfill, self._certificates, self._state_hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self._workers = context.workers
+        self._started_s = context.clock.monotonic()
+        self.has_open_files = False  # on any member, as of the last ``query_statuses``
         self._identity: str | None = None
         self._catch_up_index: int | None = None  # what the cluster had committed when this node last became ready
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
@@ -210,6 +214,7 @@ class ClusterView:
         statuses = await self.query_peer_statuses()
         statuses[self.node_id] = await self._own_status()
         self.erasure.update_reports({name: one.erasure if one else None for name, one in statuses.items()})
+        self.has_open_files = any(one.has_open_files for one in statuses.values() if one)
         return statuses
 
     async def query_peer_statuses(self) -> dict[str, NodeStatus | None]:
@@ -269,6 +274,7 @@ class ClusterView:
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
             headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
             permission_problem=self.permission_problem(),
+            has_open_files=self._revision_holds.has_open_files, started_s=self._started_s,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:

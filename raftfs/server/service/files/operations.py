@@ -11,7 +11,8 @@ import msgspec
 
 from raftfs.common.paths import normalize
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound, UploadNotFound
+from raftfs.errors import ChunkUnavailable, Conflict, DeadlineExceeded, NotFound, UploadNotFound
+from raftfs.limits import HELD_REVISIONS_MAX
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
@@ -88,6 +89,14 @@ class Files:
         is_ancestor = bool(readable_subtrees(path, needed))
         version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
         return self._open_version(version, info, read.revision)
+
+    def hold_open_file(self, path: str, revision: int) -> None:
+        """Protect the revision at which the caller has just looked up a normalized path. Raises Forbidden if it could
+        not read the version after a change anyway, and Conflict at the limit."""
+        require_history_access()
+        require_role("get-versions", path)
+        if not self.holds.hold_for_open_file(revision):
+            raise Conflict(f"open files already hold {HELD_REVISIONS_MAX} revisions on this node: close some")
 
     async def open_upload(self, path: str, name: str, read: ReadOptions) -> OpenFile:
         """Open the bytes that the named upload to ``path`` has received. The caller needs the permissions with which

@@ -173,16 +173,21 @@ class GarbageCollector:
 
 class RevisionHoldPublisher:
     """Protects the revisions that the members' reads still need by creating snapshots, and deletes them afterwards. The
-    leader does this just before it prunes, so a read that ends before the next pruning costs no write."""
+    leader does this just before it prunes, so a read that ends before the next pruning costs no write. Open files
+    outlive the node that has their hold, so while there are any, it does so in every round."""
 
     def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._consensus, self._proposer, self._cluster = context.consensus, proposer, cluster
         self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
+        self._epoch: object = None  # changes with each election and restart
+        self._inherited: set[str] = set()  # the snapshots that existed when this epoch was first seen
+        self._inherited_until_s = -math.inf
 
     async def update_hold_snapshots(self, *, will_prune: bool) -> None:
         existing = self._reader.run_query(load_read_hold_snapshot_names)
-        if not (existing or will_prune) or self._reader.applied_position().format < Since.READ_HOLDS:
+        creates = will_prune or self._cluster.has_open_files
+        if not (existing or creates) or self._reader.applied_position().format < Since.READ_HOLDS:
             return
         statuses = await self._cluster.query_statuses()
         now_s = self._clock.monotonic()
@@ -192,16 +197,29 @@ class RevisionHoldPublisher:
         needed = {
             f"{READ_HOLD_PREFIX}{one}": one for status in statuses.values() if status for one in status.held_revisions
         }
+        inherited = self._find_inherited(existing, statuses)
         if self._is_cluster_full(statuses):  # readers must not prevent it from freeing space
             needed = {}
         elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._unreachable_since_s.values()):
             existing &= needed.keys()  # the rest may belong to an unreachable member
+        else:
+            existing -= inherited - needed.keys()
         # The caller prunes next, so each snapshot must be committed before this returns.
-        for name in sorted(needed.keys() - existing) if will_prune else ():
+        for name in sorted(needed.keys() - existing) if creates else ():
             with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
                 await self._proposer.propose(SnapshotCreate(name, needed[name], None))
         for name in sorted(existing - needed.keys()):
             await self._proposer.propose(SnapshotDelete(name))
+
+    def _find_inherited(self, existing: set[str], statuses: Mapping[str, NodeStatus | None]) -> set[str]:
+        """Return the snapshots whose clients may not have renewed their holds yet, after an outage or a restart."""
+        now_s = self._clock.monotonic()
+        epoch = self._consensus.term, {member: status.started_s for member, status in statuses.items() if status}
+        if epoch != self._epoch:
+            self._epoch = epoch
+            self._inherited = set(existing)
+            self._inherited_until_s = now_s + limits.HOLD_GRACE_S
+        return self._inherited if now_s < self._inherited_until_s else set()
 
     def _is_cluster_full(self, statuses: Mapping[str, NodeStatus | None]) -> bool:
         """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
