@@ -19,9 +19,11 @@ from django.utils import timezone
 from django.utils.deconstruct import deconstructible
 
 from raftfs import limits
+from raftfs.client.api.writing import stage_stream
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.client import Client, connect
-from raftfs.client.http.body import SeekableBody
+from raftfs.client.callbacks import CallbackRelay
+from raftfs.client.http.body import SeekableBody, make_body
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
@@ -86,6 +88,7 @@ class Storage(storage.Storage):
         else:  # the ``_save`` of a subclass may read the content itself, once for each name
             with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=settings.FILE_UPLOAD_TEMP_DIR) as spool:
                 spool.writelines(_iter_bytes(file))
+                spool.seek(0)
                 yield File(spool)
 
     def _open(self, name: str, mode: str = "rb") -> File:
@@ -121,10 +124,13 @@ class Storage(storage.Storage):
     def size(self, name: str) -> int:
         return self.client.stat(self._store_path(name)).size
 
-    def url(self, name: str) -> str:
+    def url(self, name: str | None) -> str:
         """Return the file's URL, which works without a token only if its path is public."""
+        name = str(name or "").replace("\\", "/")
+        if not name.startswith(self.location + "/"):  # otherwise it is the file's full path, as in the other methods
+            name = name.lstrip("/")
         relative = self._store_path(name)[len(self.location) :].lstrip("/")
-        return self.base_url + quote(relative + "/" * (bool(relative) and str(name).endswith("/")))
+        return self.base_url + quote(relative + "/" * (bool(relative) and name.endswith("/")))
 
     def get_created_time(self, name: str) -> datetime:
         return _as_django_time(self.client.stat(self._store_path(name)).created)
@@ -157,7 +163,7 @@ class _Stream(File):
 
     def store(self, path: str, options: dict[str, Any]) -> None:
         if self._body is None:
-            self._body = self._send(path)
+            self._body = self._client._run_on_loop(lambda client: self._stage(client, path), CallbackRelay())
         if not isinstance(self._body, StagedBody):
             self._client.write(path, self._body, **options)
             return
@@ -165,15 +171,9 @@ class _Stream(File):
         with translate_if_absent_failure(options["if_absent"], path), self._client.transaction() as tx:
             tx.write(path, self._body, **options)
 
-    def _send(self, path: str) -> SeekableBody:
-        async def start(client: AsyncClient) -> BufferedUpload:
-            return BufferedUpload(client._transport, path)
-
-        run = self._client._run_on_loop
-        upload = self._upload = run(start)
-        for chunk in _iter_bytes(self.file):  # on this thread, which the content's database connection may require
-            upload.write_blocking(upload.size, memoryview(chunk), lambda: run(lambda _: upload.wait_for_space()))
-        return run(lambda _: upload.finish())
+    async def _stage(self, client: AsyncClient, path: str) -> SeekableBody:
+        self._upload = BufferedUpload(client._transport, path)
+        return await stage_stream(make_body(_iter_bytes(self.file)), self._upload)
 
     def __exit__(self, *exception: object) -> None:
         if self._upload is not None:

@@ -14,11 +14,13 @@ from raftfs.client.api.transfer import OnError, TreeSummary
 from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
+from raftfs.client.callbacks import run_callers_code
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.http.sources import measure_rest
 from raftfs.client.local import durability, stored_links
 from raftfs.client.local import names as local_names
 from raftfs.client.namespaces import Namespaces
@@ -109,12 +111,15 @@ class AsyncClient(FileTransferMixin, Namespaces):
         read, and InvalidRequest if it is modified during the upload.
         """
         name = paths.normalize_target(remote)
+        expected_size = None
         if isinstance(local, (str, PathLike)):
             body = await to_thread(_open_upload_source, local, name)
         else:
+            if progress:
+                expected_size = await run_callers_code(measure_rest, local)
             body = await open_body(local)
         with progress_reporter(progress, name) as report:
-            tally = Tally(report, body.size, 1)
+            tally = Tally(report, expected_size if body.size is None else body.size, 1)
             return await self._upload_file(
                 name, body, tally, timeout,
                 if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,

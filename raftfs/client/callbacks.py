@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 from raftfs.common.native_threads import (
     Mailbox,
 )
+from raftfs.common.thread_pool import to_thread
 
 T = TypeVar("T")
 
@@ -93,3 +94,14 @@ async def wait_for_callbacks() -> None:
     relay = _current_relay.get()
     if relay is not None:
         await relay.wait()
+
+
+async def run_callers_code(call: Callable[..., T], *arguments: object) -> T:
+    """Run a blocking function that uses the caller's file or iterable: on the calling thread of ``Client``, whose
+    database connections and context it may need, and for ``AsyncClient`` on a worker thread."""
+    relay = _current_relay.get()
+    if relay is None:
+        return await to_thread(call, *arguments)
+    if relay._is_stopped:  # the relay would drop the call, and so lose data
+        raise asyncio.CancelledError
+    return cast("T", await call_for_result(relay.wrap(call), *arguments))

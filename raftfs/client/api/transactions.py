@@ -7,7 +7,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Final, ParamSpec, Unpack, cast
+from typing import IO, Any, Final, Unpack
 
 import msgspec
 
@@ -21,9 +21,11 @@ from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
-from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
+from raftfs.client.http.body import Bytes, BytesBody, SeekableBody, open_local_body, spool_to_seekable
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.http.sources import can_rewind, iter_blocks
+from raftfs.client.http.spool import Spool
 from raftfs.client.http.uploading.buffered_upload import StagedBody
 from raftfs.client.options import StrPath
 from raftfs.client.threads import to_thread
@@ -54,8 +56,6 @@ from raftfs.models.transactions import (
 )
 from raftfs.models.validation import build_model
 
-P = ParamSpec("P")
-
 _UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
 
 
@@ -65,6 +65,7 @@ class Transaction:
     every method raises ValueError."""
 
     _has_ended = False  # for a transaction that release 0.3.0 has pickled
+    _spool: Spool | None = None
 
     def __init__(self, asked: TransactionRequest | None = None) -> None:
         """Start with the preconditions and operations of the request ``asked``, if one is given."""
@@ -100,7 +101,12 @@ class Transaction:
             )
 
     def require(
-        self, path: str, *, revision: FileRevision | None = None, exists: bool = True, type: EntryType | None = None
+        self,
+        path: StorePath,
+        *,
+        revision: FileRevision | None = None,
+        exists: bool = True,
+        type: EntryType | None = None,
     ) -> None:
         """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
         specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
@@ -111,8 +117,8 @@ class Transaction:
 
     def write(
         self,
-        path: str,
-        data: Bytes | IO[bytes] | SeekableBody,
+        path: StorePath,
+        data: Bytes | IO[bytes] | Iterable[bytes] | SeekableBody,
         *,
         if_absent: bool = False,
         if_match: FileRevision | None = None,
@@ -122,16 +128,19 @@ class Transaction:
         object_lock: ObjectLockRequest | None = None,
         public: bool = False,
     ) -> None:
-        """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
-        not supported. A file object must be seekable and remain open until the block ends."""
+        """Create or replace a file. The arguments are the same as for the client's ``write``.
+
+        ``data`` is copied during this call, so you can reuse or close it afterwards. A seekable file keeps its
+        position. Beyond 16 MiB per transaction, copies of files and iterables are kept in TMPDIR; ``put`` needs none.
+        """
         self._add_write(
-            _to_seekable_body(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
+            self._copy_contents(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
     def write_text(
         self,
-        path: str,
+        path: StorePath,
         text: str,
         *,
         encoding: str = "utf-8",
@@ -158,7 +167,7 @@ class Transaction:
     def put(
         self,
         local: StrPath,
-        remote: str,
+        remote: StorePath,
         *,
         if_absent: bool = False,
         if_match: FileRevision | None = None,
@@ -176,45 +185,62 @@ class Transaction:
             metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
+    def _copy_contents(self, data: Any) -> SeekableBody:
+        self._require_open()
+        if isinstance(data, (bytes, bytearray, memoryview)):
+            return BytesBody(data)
+        if isinstance(data, SeekableBody):
+            return data
+        if isinstance(data, str):
+            raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
+        blocks = iter_blocks(data)
+        start = data.tell() if can_rewind(data) else None
+        if self._spool is None:
+            self._spool = Spool()
+        body = self._spool.store(blocks)
+        if start is not None:
+            data.seek(start)  # one file object may be written to several paths
+        return body
+
     def _add_write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
         self._add_operation(WriteOperation, data=b"", metadata=encoding.check_metadata(metadata), **options)
         self.bodies[len(self.operations) - 1] = body
 
-    def _add_operation(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
+    def _add_operation(self, kind: Callable[..., Operation], **fields: Any) -> None:
         self._require_open()
         for name in fields.keys() & {"path", "source", "target"}:
             is_created = name != "source" and "parents" in fields
             normalize = paths.normalize_target if is_created else paths.normalize
-            fields[name] = normalize(cast("str", fields[name]))
-        self.operations.append(build_model(kind, *args, **fields))
+            fields[name] = normalize(fields[name])
+        self.operations.append(build_model(kind, **fields))
 
     def append(
         self,
-        path: str,
-        data: Bytes | SeekableBody,
+        path: StorePath,
+        data: Bytes | IO[bytes] | Iterable[bytes] | SeekableBody,
         *,
         offset: int | None = None,
         if_match: FileRevision | None = None,
         create: bool = True,
         parents: bool = False,
     ) -> None:
-        """Append bytes to a file. ``create`` creates the file if it does not exist. ``offset`` is the size that the
-        file must have before the append."""
-        body = _to_seekable_body(data)
+        """Append ``data``, which is copied as in ``write``. ``create`` creates the file if it does not exist.
+        ``offset`` is the size that the file must have before the append."""
+        body = self._copy_contents(data)
         self._add_operation(
             AppendOperation, path=path, data=b"", offset=offset, if_match=if_match, create=create, parents=parents
         )
         self.bodies[len(self.operations) - 1] = body
 
-    def mkdir(self, path: str, *, parents: bool = False, exist_ok: bool = False) -> None:
+    def mkdir(self, path: StorePath, *, parents: bool = False, exist_ok: bool = False) -> None:
         """Create a directory."""
         self._add_operation(MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
 
-    def rmdir(self, path: str) -> None:
+    def rmdir(self, path: StorePath) -> None:
         """Remove an empty directory."""
         self._add_operation(RemoveOperation, path=path, type="directory")
 
-    def _rmdir_unless_configured(self, path: str, if_match: FileRevision | None) -> None:
+    def _rmdir_unless_configured(self, path: StorePath, if_match: FileRevision | None) -> None:
         """Like ``rmdir``, but the commit raises Conflict if that would drop a quota, lifecycle rules or object lock."""
         self._add_operation(RemoveOperation, path=path, type="directory", if_match=if_match)
         self._spares_settings = True
@@ -245,7 +271,7 @@ class Transaction:
         imported = build_model(ImportedVersion, created_ms=created_ms, modified_ms=modified_ms)
         self.operations[-1] = build_model(kind, **{**dict(last), "imported": imported})
 
-    def remove(self, path: str, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
+    def remove(self, path: StorePath, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""
         self._add_operation(
             RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
@@ -253,8 +279,8 @@ class Transaction:
 
     def rename(
         self,
-        source: str,
-        target: str,
+        source: StorePath,
+        target: StorePath,
         *,
         replace: bool = False,
         parents: bool = False,
@@ -266,7 +292,7 @@ class Transaction:
         )
 
     def copy(
-        self, source: str, target: str, *, replace: bool = False, parents: bool = False,
+        self, source: StorePath, target: StorePath, *, replace: bool = False, parents: bool = False,
         if_match: FileRevision | None = None, object_lock: ObjectLockRequest | None = None, public: bool = False,
     ) -> None:  # fmt: skip
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
@@ -277,7 +303,7 @@ class Transaction:
 
     def compose(
         self,
-        path: str,
+        path: StorePath,
         parts: Iterable[StorePath | Slice | Held | Bytes],
         *,
         if_absent: bool = False,
@@ -298,7 +324,7 @@ class Transaction:
 
     def set_metadata(
         self,
-        path: str,
+        path: StorePath,
         metadata: Mapping[str, str | None] | None = None,
         *,
         content_type: str | None = None,
@@ -311,7 +337,7 @@ class Transaction:
             MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match
         )
 
-    def set_public(self, path: str, public: bool = True, *, if_match: FileRevision | None = None) -> None:
+    def set_public(self, path: StorePath, public: bool = True, *, if_match: FileRevision | None = None) -> None:
         """Make the current version public or private, like the client's ``shares.set_public``."""
         self._add_operation(PublicOperation, path=path, public=public, if_match=if_match)
 
@@ -324,7 +350,7 @@ class Transaction:
         self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)
 
     def set_object_lock_config(
-        self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None
+        self, path: StorePath, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None
     ) -> None:
         """Enable object lock for a directory, with the arguments of the client's ``admin.retention.enable``."""
         self._add_operation(ObjectLockOperation, path=path, mode=mode, days=days, years=years)
@@ -402,15 +428,6 @@ class TransactionMixin(ListingMixin):
                 metadata = await self._mode_metadata(write.path, mode, write.if_absent, timeout)
                 operations[number] = write.model_copy(update={"metadata": metadata | write.metadata})
         return operations
-
-
-def _to_seekable_body(data: Any) -> SeekableBody:
-    if isinstance(data, str):
-        raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
-    body = make_body(data)
-    if not isinstance(body, SeekableBody):
-        raise TypeError("a stream cannot be part of a transaction: pass bytes or a seekable file")
-    return body
 
 
 async def _inline_or_stage_contents(

@@ -243,18 +243,21 @@ async def save_download_to_path(
             )
         with temporary_files.keeping_in_use(target.file.fileno()):
             with target.file:
-                await save_download_to_file(download, target.file, on_progress)
+                await save_download_to_file(download, target.file, on_progress, to_thread)
             await run_in_thread(target.finish)
 
 
-async def save_download_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
+async def save_download_to_file(
+    download: Download, file: IO[bytes], on_progress: Callable[[int], None], run: Callable[..., Awaitable[object]]
+) -> None:
+    """``run`` calls the methods of the file on a suitable thread."""
     done = 0
     async for block in _group_chunks(download.chunks()):
-        await to_thread(write_all, file, block)
+        await run(write_all, file, block)
         done += sum(map(len, block))
         on_progress(done)
         await wait_for_callbacks()
-    await to_thread(file.flush)
+    await run(lambda: file.flush())  # the lookup may run the caller's code too
 
 
 async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:

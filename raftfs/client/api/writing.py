@@ -29,11 +29,7 @@ async def send_stream(client: ListingMixin, request: Request, stream: Body, uplo
     async with upload:
         try:
             async with enforce_call_timeout(request.timeout_s):
-                async for chunk in stream.chunks():
-                    await upload.append(chunk)
-                    stream.on_progress(upload.size)
-                    await wait_for_callbacks()
-                body = await upload.finish()
+                body = await stage_stream(stream, upload)
         except DeadlineExceeded as error:
             error.outcome = error.outcome or "not_applied"
             raise
@@ -41,6 +37,15 @@ async def send_stream(client: ListingMixin, request: Request, stream: Body, uplo
             left_s = request.timeout_s - (time.monotonic() - started_s)
             request = replace(request, timeout_s=max(left_s, limits.CLIENT_RETRY_DELAY_S_MIN))
         return await send_body(client, replace(request, body=body), body, checksum=upload.has_checksum)
+
+
+async def stage_stream(stream: Body, upload: BufferedUpload) -> SeekableBody:
+    """Read a stream to its end, and return the body that commits its data."""
+    async for chunk in stream.chunks():
+        await upload.append(chunk)
+        stream.on_progress(upload.size)
+        await wait_for_callbacks()
+    return await upload.finish()
 
 
 async def send_body(client: ListingMixin, request: Request, body: Body, *, checksum: bool) -> Entry:

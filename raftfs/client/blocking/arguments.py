@@ -1,7 +1,8 @@
 """Prepares the arguments of a blocking call on the calling thread, so that the caller's code never runs on the event
 loop. There it would stall all other calls and the renewal of leases, and could not use the client.
 
-File contents are not handled here: worker threads read and write them.
+Files and iterables of bytes are not evaluated in advance. They get a relay, through which ``run_callers_code`` reads or
+writes them block by block.
 """
 
 from __future__ import annotations
@@ -11,13 +12,12 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import UnionType
-from typing import Any, Final, Union, get_args, get_origin
+from typing import IO, Any, Final, Union, get_args, get_origin
 
 from raftfs.client.callbacks import CallbackRelay
 
 _KINDS_WITH_CODE: Final = (Callable, os.PathLike, Mapping, Sequence, Collection, Iterable)
-_PLAIN_TYPES: Final = (str, bytes, list, tuple, dict, set, frozenset, type(Path()))
-_CONTENT_PARAMETER: Final = "data"
+_PLAIN_TYPES: Final = (str, bytes, bytearray, memoryview, list, tuple, dict, set, frozenset, type(Path()))
 
 
 class ArgumentPreparer:
@@ -26,18 +26,27 @@ class ArgumentPreparer:
     def __init__(self, signature: inspect.Signature) -> None:
         self._names = [name for name in signature.parameters if name != "self"]
         self._kinds: dict[str, Any] = {}
+        self._content_name: str | None = None  # the parameter that accepts a file object
         for name in self._names:
-            kind = _find_kind_with_code(signature.parameters[name].annotation)
-            if kind is not None and name != _CONTENT_PARAMETER:
+            origins = _find_origins(signature.parameters[name].annotation)
+            if IO in origins:
+                self._content_name = name
+            kind = next((kind for kind in _KINDS_WITH_CODE if kind in origins), None)
+            if kind is not None:
                 self._kinds[name] = kind
 
     def prepare(self, args: list[Any], kwargs: dict[str, Any]) -> CallbackRelay | None:
-        """Replace such arguments in place. Return the relay of the callbacks, or None if there are none."""
+        """Replace such arguments in place. Return the relay for the caller's code, or None if there is none."""
         relay = None
         for name, kind in self._kinds.items():
             index = self._names.index(name)
             value = args[index] if index < len(args) else kwargs.get(name)
-            if value is None or type(value) in _PLAIN_TYPES or not isinstance(value, kind):
+            if value is None or type(value) in _PLAIN_TYPES:
+                continue
+            if name == self._content_name and not isinstance(value, os.PathLike):
+                relay = relay or CallbackRelay()
+                continue
+            if not isinstance(value, kind):
                 continue
             if kind is Callable:
                 relay = relay or CallbackRelay()
@@ -51,10 +60,9 @@ class ArgumentPreparer:
         return relay
 
 
-def _find_kind_with_code(annotation: Any) -> Any:
+def _find_origins(annotation: Any) -> list[Any]:
     alternatives = get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
-    origins = [get_origin(alternative) for alternative in alternatives]
-    return next((kind for kind in _KINDS_WITH_CODE if kind in origins), None)
+    return [get_origin(alternative) for alternative in alternatives]
 
 
 def _evaluate(value: Any, kind: Any) -> Any:

@@ -1,8 +1,8 @@
 """Request bodies for uploads: where their bytes come from, and whether they can be sent again.
 
-Each attempt calls ``chunks()``, which starts at the first byte. Bytes, paths and seekable files can be reread from any
-offset. A stream (a generator or pipe) can be replayed only while at most ``BUFFERED_BODY_BYTES_MAX`` of it have been
-read, so ``write`` sends it through a ``BufferedUpload``.
+Each attempt calls ``chunks()``, which starts at the first byte. Bytes, paths and Python's own seekable files can be
+reread from any offset. Any other source is a stream, which is read once, to its end. It can be replayed only while at
+most ``BUFFERED_BODY_BYTES_MAX`` of it have been read, so ``write`` sends it through a ``BufferedUpload``.
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ from itertools import chain
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
+from raftfs.client.callbacks import run_callers_code
+from raftfs.client.http.sources import as_bytes, can_rewind, is_plain_file, iter_blocks, measure_rest, read_blocks
 from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.client.threads import to_thread
 from raftfs.common.disk import portability
@@ -38,9 +40,6 @@ Bytes: TypeAlias = bytes | bytearray | memoryview
 _BLOCKS_PER_KEEPALIVE: Final = 64
 _UNRELIABLE_SIZE_MAX: Final = mmap.PAGESIZE  # files in /proc and /sys report 0 or one page as their size
 _END_OF_STREAM = object()  # not None, which a faulty producer may yield
-
-# By the ID of a file object. A transaction may read one file for several bodies, which share its position.
-_file_locks: Final = weakref.WeakValueDictionary[int, "threading.Lock"]()
 
 
 class LocalFileModified(InvalidRequest):
@@ -182,14 +181,14 @@ class PathBody(SeekableBody):
 
 
 class FileObjectBody(SeekableBody):
-    """An open, seekable binary file, from its current position to its end. The caller closes the file.
+    """A seekable file of Python's own, from its current position to its end. The caller closes the file.
 
-    The constructor blocks. No method of the file is called on the event loop: it may be slow, or use this client.
+    The constructor blocks. Worker threads read the file, so its methods must not run the caller's code.
     """
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
-        self._lock = _file_locks.setdefault(id(file), threading.Lock())
+        self._lock = threading.Lock()
         self._start = file.tell()
         self.size = max(0, file.seek(0, os.SEEK_END) - self._start)
         file.seek(self._start)
@@ -245,7 +244,7 @@ class StreamBody(Body):
             if pulled is _END_OF_STREAM:
                 self._is_exhausted = True
                 return
-            chunk = _as_bytes(pulled)
+            chunk = as_bytes(pulled)
             self._read_bytes += len(chunk)
             if self._read_bytes <= self._replay_bytes_max:
                 self._replay_buffer.append(chunk)
@@ -256,10 +255,10 @@ class StreamBody(Body):
 
 
 async def open_body(data: Source) -> Body:
-    """Like ``make_body``, but call the methods of a file or an iterable in a worker thread."""
+    """Like ``make_body``, but call no method of a file or an iterable on the event loop."""
     if isinstance(data, (bytes, bytearray, memoryview, Body, AsyncIterable)):
         return make_body(data)
-    return await to_thread(make_body, data)
+    return await run_callers_code(make_body, data)
 
 
 def make_body(data: Source) -> Body:
@@ -271,37 +270,14 @@ def make_body(data: Source) -> Body:
         return BytesBody(source)
     if isinstance(source, AsyncIterable):
         return StreamBody(aiter(source))
-    if isinstance(source, (str, io.TextIOBase)) or not (isinstance(source, Iterable) or hasattr(source, "read")):
-        raise TypeError(f"file contents must be bytes, not {type(source).__name__}{_type_error_hint(source)}")
-    if not hasattr(source, "read"):
-        return StreamBody(_iterate_in_thread(iter(cast("Iterable[bytes]", source))))
-    file = cast("IO[bytes]", source)
-    if not _can_rewind(file):
+    blocks = iter_blocks(source)
+    if not can_rewind(source):
         # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.
-        return StreamBody(_stream_pipe(file) if type(file) is io.FileIO else _iterate_in_thread(_read_blocks(file)))
-    start = file.tell()
-    try:
-        body = FileObjectBody(file)
-    except OSError:  # some kernel files cannot seek to their end
-        file.seek(start)  # a decompressor may have failed half way, and the rest alone must not be stored
-    else:
-        if body.size > _UNRELIABLE_SIZE_MAX:
-            return body
-    return _body_of_unknown_size(_read_blocks(file))
-
-
-def _can_rewind(file: object) -> bool:
-    # A GzipFile claims to be seekable even if it reads from a pipe.
-    layers = (file, getattr(file, "fileobj", None) or file)
-    return all(hasattr(layer, "seekable") and layer.seekable() for layer in layers)
-
-
-def _type_error_hint(source: object) -> str:
-    if isinstance(source, str):
-        return "; use write_text, or convert the text with text.encode()"
-    if isinstance(source, io.TextIOBase):
-        return "; open the file with 'rb'"
-    return "; use put to upload a local file" if isinstance(source, os.PathLike) else ""
+        return StreamBody(_stream_pipe(source) if type(source) is io.FileIO else _pull(blocks))
+    file = cast("IO[bytes]", source)
+    if is_plain_file(file) and (measure_rest(file) or 0) > _UNRELIABLE_SIZE_MAX:
+        return FileObjectBody(file)
+    return _body_of_unknown_size(blocks)
 
 
 def open_local_body(path: str | os.PathLike[str]) -> Body:
@@ -345,35 +321,13 @@ def _body_of_unknown_size(blocks: Iterator[bytes]) -> Body:
     for block in blocks:
         head.append(block)
         if sum(map(len, head)) > BUFFERED_BODY_BYTES_MAX:
-            return StreamBody(_iterate_in_thread(chain(head, blocks)))
+            return StreamBody(_pull(chain(head, blocks)))
     return BytesBody(b"".join(head))
 
 
 def _read_path_blocks(path: str) -> Iterator[bytes]:
     with open_existing_unbuffered(path, "rb") as file:
-        yield from _read_blocks(file)
-
-
-def _read_blocks(file: IO[bytes]) -> Iterator[bytes]:
-    # read1 returns what a pipe currently holds; read would wait for a full block.
-    read = getattr(file, "read1", file.read)
-    while block := read(CLIENT_BLOCK_BYTES) or (_wait_readable_if_nonblocking(file) and read(CLIENT_BLOCK_BYTES)):
-        yield block
-
-
-def _wait_readable_if_nonblocking(file: IO[bytes]) -> bool:
-    """Wait until a non-blocking file has data or EOF. Return False for a blocking file: its empty read was EOF."""
-    if sys.platform == "win32":
-        return False
-    try:
-        if os.get_blocking(file.fileno()):
-            return False
-    except (AttributeError, OSError):  # no file descriptor
-        return False
-    poller = select.poll()
-    poller.register(file.fileno(), select.POLLIN)
-    poller.poll()
-    return True
+        yield from read_blocks(file)
 
 
 async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
@@ -384,7 +338,7 @@ async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
 
 async def _stream_pipe(file: io.FileIO) -> AsyncIterator[bytes]:
     """Yield a pipe's data as it arrives. A thread blocked in ``read`` cannot be interrupted, so poll first."""
-    blocks = _read_blocks(file)
+    blocks = read_blocks(file)
     while await _wait_readable(file) and (block := await to_thread(next, blocks, _END_OF_STREAM)) is not _END_OF_STREAM:
         yield cast("bytes", block)
 
@@ -407,14 +361,6 @@ async def _wait_readable(file: io.FileIO) -> bool:
     return True
 
 
-async def _iterate_in_thread(source: Iterator[bytes]) -> AsyncIterator[bytes]:
-    while (chunk := await to_thread(next, source, _END_OF_STREAM)) is not _END_OF_STREAM:
-        yield cast("bytes", chunk)
-
-
-def _as_bytes(chunk: object) -> bytes:
-    if isinstance(chunk, bytes):
-        return chunk
-    if isinstance(chunk, (bytearray, memoryview)):
-        return bytes(chunk)
-    raise TypeError(f"file contents must be bytes, but the iterable yielded {type(chunk).__name__}")
+async def _pull(blocks: Iterator[bytes]) -> AsyncIterator[bytes]:
+    while (block := await run_callers_code(next, blocks, _END_OF_STREAM)) is not _END_OF_STREAM:
+        yield cast("bytes", block)

@@ -284,7 +284,10 @@ def write_all(file: IO[bytes], pieces: Iterable[bytes]) -> None:
     for piece in pieces:
         view = memoryview(piece)
         while view:  # an unbuffered file may write only a part
-            view = view[file.write(view) or 0 :]
+            written: int | None = file.write(view)
+            if written is None and not isinstance(file, io.RawIOBase):
+                break  # many file-like objects return nothing
+            view = view[written or 0 :]
 
 
 def open_existing_unbuffered(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:

@@ -15,6 +15,7 @@ from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError
+from raftfs.client.callbacks import run_callers_code
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
@@ -100,7 +101,9 @@ class FileTransferMixin(StoreCalls):
                     download, local, tally.progress_callback_for_file(name), changed_ns, may_replace
                 )
             else:
-                await transfer.save_download_to_file(download, local, tally.progress_callback_for_file(name))
+                await transfer.save_download_to_file(
+                    download, local, tally.progress_callback_for_file(name), run_callers_code
+                )
         finally:
             await download.aclose()
         tally.add(name, 0, 1)

@@ -1,0 +1,79 @@
+"""Keeps copies of the files and iterables of a transaction until it is committed."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+from tempfile import SpooledTemporaryFile
+from typing import NamedTuple
+
+from raftfs.client.http.body import SeekableBody
+from raftfs.common.thread_pool import to_thread
+from raftfs.limits import CLIENT_BLOCK_BYTES, TRANSACTION_MEMORY_BYTES_MAX
+
+
+class _Extent(NamedTuple):
+    offset: int
+    length: int
+
+
+class Spool:
+    """Blocks in memory or, if there are many, in one temporary file: a file per body could exhaust the descriptors."""
+
+    def __init__(self) -> None:
+        self._file = SpooledTemporaryFile(TRANSACTION_MEMORY_BYTES_MAX)  # noqa: SIM115 - see __del__
+        self._lock = threading.Lock()
+        self._size = 0
+        self._error: OSError | None = None  # final, because a failed move to the disk loses earlier blocks
+
+    def store(self, chunks: Iterable[bytes]) -> SeekableBody:
+        """Copy the chunks, and return a body that reads the copy. Raises OSError."""
+        extents = [
+            self._append(chunk[start : start + CLIENT_BLOCK_BYTES])
+            for chunk in chunks
+            for start in range(0, len(chunk), CLIENT_BLOCK_BYTES)
+        ]
+        return _CopiedBody(self, extents)
+
+    def _append(self, block: bytes) -> _Extent:
+        with self._lock:
+            extent = _Extent(self._size, len(block))
+            try:
+                self._file.seek(extent.offset)
+                self._file.write(block)
+                self._file.flush()  # so that this call reports a full disk
+            except OSError as error:
+                error.add_note(
+                    "The transaction could not copy the data. Set TMPDIR to a directory with more free space, or pass "
+                    "the path of a local file to `put`."
+                )
+                self._error = error
+                raise
+            self._size += extent.length
+        return extent
+
+    def read(self, extent: _Extent) -> bytes:
+        with self._lock:
+            if self._error is not None:
+                raise self._error
+            self._file.seek(extent.offset)
+            return self._file.read(extent.length)
+
+    def __del__(self) -> None:
+        with suppress(OSError):  # on a full disk, it tries again to flush data that nobody needs
+            self._file.close()
+
+
+class _CopiedBody(SeekableBody):
+    def __init__(self, spool: Spool, extents: list[_Extent]) -> None:
+        self._spool = spool
+        self._extents = extents
+        self.size = sum(extent.length for extent in extents)
+
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
+        for extent in self._extents:
+            if start < extent.length:
+                block = await to_thread(self._spool.read, extent)
+                yield block[start:]
+            start = max(0, start - extent.length)
