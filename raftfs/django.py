@@ -202,7 +202,10 @@ class _StoredFile(File):
 
     @property
     def size(self) -> int:
-        return self._owner.size(self.name) if self.closed or self.readable() else self.tell()
+        if self.closed or "r" in self.mode:
+            return self._owner.size(self.name)
+        self.flush()
+        return int(getattr(self.file, "buffer", self.file).raw.size)
 
     def __iter__(self) -> Iterator[Any]:
         """Yield the same lines as Django, which copies a long line again with each of its chunks."""

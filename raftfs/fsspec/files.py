@@ -8,19 +8,30 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import io
+import os
+import sys
 import warnings
 from collections.abc import Callable, Coroutine
-from typing import Any
+from functools import partial
+from types import FrameType
+from typing import Any, Final
 
 from fsspec.asyn import AsyncFileSystem, sync
 from fsspec.spec import AbstractBufferedFile
 
-from raftfs.client.api.file_objects.open_files import AsyncWriter, encoding_for_append, parse_mode
+from raftfs.client.api.file_objects.open_files import AsyncWriter
+from raftfs.client.api.file_objects.readers import AsyncReader
+from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
+from raftfs.client.blocking.upload_stream import UploadStream
+from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.time_parsing import Moment
 from raftfs.common.revisions import StoreRevision
 from raftfs.fsspec.transaction import TransactionFile
 from raftfs.models import Entry
+
+_MODULES_THAT_HIDE_FAILURES: Final = ("fsspec.core", "pandas.io.common")
 
 
 class DiscardOnErrorMixin:
@@ -33,9 +44,13 @@ class DiscardOnErrorMixin:
 
 
 class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
-    """A file opened with "rb", "wb", "xb" or "ab". ``revision``: the revision of the store at which it is read."""
+    """A file opened with "rb", "wb", "xb", "ab" or "w+b". ``revision``: the revision of the store at which it is
+    read. The other ``options`` are those of the client's ``open``."""
 
     _details: dict[str, Any] | None
+    loc: int
+    forced: bool
+    closed: bool
 
     def __init__(
         self,
@@ -51,22 +66,31 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         at: Moment | None = None,
         **options: Any,
     ) -> None:
-        kind = parse_mode(mode)
+        parsed = FileMode(mode)
+        self.name = path
+        self._reader: AsyncReader | None = None  # only keeps the version from being pruned
         self._writer: AsyncWriter | TransactionFile | None = None
+        self._stream: UploadStream | None = None  # of a written file
+        self._pid = os.getpid()
         self._is_committed = False
         self._block = b""  # the data in which ``readuntil`` searches
         self._block_start = 0
-        if kind != "r":
-            self._writer = sync(fs.loop, fs.open_async, path, mode)
-        elif size is None or revision is None or at is not None:
-            reader = sync(fs.loop, fs.open_async, path, revision=revision, at=at)
-            size, revision = reader.size, reader.revision
+        mode = parsed.kind + "b"
+        opened = sync(fs.loop, partial(fs.open_async, path, mode, revision=revision, at=at, **options))
+        if parsed.kind == "r":
+            self._reader = opened
+            size = opened.size
+            revision = opened.revision
+        else:
+            self._writer = opened
+            self._stream = _open_stream(fs, opened, path, parsed)
         # fsspec pickles the options, so another process reads the same version.
         super().__init__(
             fs, path, mode, block_size, autocommit, cache_type, cache_options, size, revision=revision, **options
         )
-        if self._writer is not None:
-            self.loc = self._writer.tell()
+        self.loc = opened.tell()
+        if parsed.is_read_write:
+            self.mode = parsed.kind + "b+"
 
     @property
     def entry(self) -> Entry | None:
@@ -80,21 +104,100 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         return self._details
 
     def _fetch_range(self, start: int, end: int) -> bytes:
-        return self.fs.cat_file(self.path, start=start, end=end, revision=self.kwargs["revision"])
+        if self._pid != os.getpid():  # the parent process may close its copy of the file
+            self._reader = sync(self.fs.loop, partial(self.fs.open_async, self.path, **self.kwargs))
+            self._pid = os.getpid()
+        return self.fs.cat_file(self.path, start=start, end=end, **self.kwargs)
+
+    # fsspec's methods lack arguments, and differ from Python's in their errors and for empty or closed files.
+
+    def readable(self) -> bool:
+        require_open(self)
+        return self._stream is None or self._stream.readable()
+
+    def writable(self) -> bool:
+        require_open(self)
+        return self._stream is not None
+
+    def seekable(self) -> bool:
+        require_open(self)
+        return self._stream is None or self._stream.seekable()
+
+    def tell(self) -> int:
+        require_open(self)
+        return self.loc
+
+    def seek(self, loc: int, whence: int = os.SEEK_SET) -> int:
+        if self._stream is None:
+            self.loc = find_position(int(loc), whence, self.tell(), self.size)
+        else:
+            self.loc = self._patchable_stream().seek(loc, whence)
+        return self.loc
+
+    def truncate(self, size: int | None = None) -> int:
+        return self._patchable_stream().truncate(size)
+
+    def _writable_stream(self) -> UploadStream:
+        require_open(self)
+        if self._stream is None or self._writer is None:
+            raise io.UnsupportedOperation(f"{self.path} is not open for writing")
+        if self._writer.closed:
+            raise ValueError(f"{self.path} is closed, or its transaction has ended")
+        return self._stream
+
+    def _patchable_stream(self) -> UploadStream:
+        stream = self._writable_stream()
+        transport = self.fs.client._transport
+        if stream.readable() or transport.can_patch_uploads:
+            return stream
+        if not sync(self.fs.loop, can_patch_uploads, transport, self.path, self.kwargs.get("timeout")):
+            raise io.UnsupportedOperation(
+                f"cannot seek in {self.path}: the cluster is unavailable or older than 0.4.0; use the mode 'w+b'"
+            )
+        return stream
+
+    def read(self, length: int | None = -1) -> bytes:
+        require_open(self)
+        if self._stream is None:
+            return b"" if self.loc >= self.size else super().read(length)
+        data = self._stream.read(-1 if length is None else length)
+        self.loc = self._stream.tell()
+        return data
+
+    def read1(self, size: int = -1) -> bytes:
+        return self.read(io.DEFAULT_BUFFER_SIZE if size < 0 else size)
+
+    def readline(self, size: int | None = -1) -> bytes:
+        if size is None or size < 0:
+            size = sys.maxsize
+        return self._read_through(b"\n", size, None)
+
+    def readlines(self, hint: int | None = -1) -> list[bytes]:
+        return io.IOBase.readlines(self, hint or -1)
 
     def readuntil(self, char: bytes = b"\n", blocks: int | None = None) -> bytes:
         """Return the data up to and including the next ``char``. fsspec's version, on which ``readline`` and iteration
         are built, reads a whole block again for each line."""
-        if len(char) != 1 or not self.readable():
+        if len(char) != 1:
             return bytes(super().readuntil(char, blocks))
-        position = self.tell()
+        return self._read_through(char, sys.maxsize, blocks)
+
+    def _read_through(self, char: bytes, length_max: int, block_size: int | None) -> bytes:
+        if not self.readable():
+            raise io.UnsupportedOperation(f"{self.path} is not open for reading")
+        if self._stream is not None:  # it may have changed since the last call
+            self._block = b""
+            block_size = io.DEFAULT_BUFFER_SIZE
+        position = self.loc
+        stop = position + length_max
         parts = []
-        while position < self.size:
+        while position < stop:
             if not 0 <= position - self._block_start < len(self._block):
-                self._load_block(position, blocks or self.blocksize or self.DEFAULT_BLOCK_SIZE)
+                self._load_block(position, block_size or self.blocksize or self.DEFAULT_BLOCK_SIZE)
             start = position - self._block_start
-            found = self._block.find(char, start)
-            parts.append(self._block[start : found + 1 or None])
+            end = min(len(self._block), stop - self._block_start)
+            found = self._block.find(char, start, end)
+            parts.append(self._block[start : found + 1 or end])
             position += len(parts[-1])
             if found >= 0 or not self._block:
                 break
@@ -102,26 +205,39 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         return b"".join(parts)
 
     def _load_block(self, start: int, size: int) -> None:
-        self._block = self.cache._fetch(start, start + size)  # unlike ``read``, it leaves the position unchanged
-        self._block_start = start
+        position = self.loc
+        try:
+            self.seek(start)
+            self._block = self.read(size)
+            self._block_start = start
+        finally:
+            self.seek(position)  # a call that fails loses no data
 
     def write(self, data: Any) -> int:
         """Bypass fsspec's buffer, which would take megabytes for each open file."""
-        if self._writer is None:
-            raise ValueError(f"{self.path} is not open for writing")
-        if self.closed or self._writer.closed:
-            raise ValueError(f"{self.path} is closed, or its transaction has ended")
-        view = memoryview(data)
-        if view.nbytes:
-            content = self._writer._content
-            content.write_blocking(content.size, view.cast("B"), lambda: sync(self.fs.loop, content.wait_for_space))
-        self.loc += view.nbytes
-        return view.nbytes
+        stream = self._writable_stream()
+        written = stream.write(data)
+        self.loc = stream.tell()
+        return written
 
-    def _upload_chunk(self, final: bool = False) -> bool:
-        if final and (self.autocommit or isinstance(self._writer, TransactionFile)):
+    def flush(self, force: bool = False) -> None:
+        """Do nothing, because there is no buffer. ``force`` ends a written file, as in fsspec."""
+        require_open(self)
+        if not force or self._stream is None or self.forced:
+            return
+        self.forced = True
+        with self._stream:
+            self._stream.move_copy_to_upload()
+        if self.autocommit or isinstance(self._writer, TransactionFile):
             self._close_writer()
-        return True
+
+    def close(self) -> None:
+        if self._writer is not None and not self.closed and _is_closed_by_failed_block():
+            self.discard()
+        super().close()
+        if self.closed:
+            self._reader = None
+            self._block = b""
 
     def commit(self) -> None:
         """Close the file and make the written data visible. ``close`` does this unless the file was opened with
@@ -143,8 +259,9 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
 
     def discard(self) -> None:
         """Discard everything that was written. The file in the store stays as it was. Committed data stays."""
-        if self._writer is not None:
+        if self._writer is not None and self._stream is not None:
             self.closed = True
+            self._stream.close()
             sync(self.fs.loop, self._writer.abort)
 
     _is_abandoned = False  # a compressor calls ``__del__`` too, possibly long before the garbage collector
@@ -166,25 +283,68 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         )
 
 
+def _open_stream(fs: AsyncFileSystem, writer: AsyncWriter | TransactionFile, path: str, mode: FileMode) -> UploadStream:
+    upload = writer._content
+    seekable = None
+    if mode.is_read_write:
+        seekable = True
+    elif upload.has_checksum:
+        seekable = False
+    return UploadStream(
+        upload, lambda: sync(fs.loop, upload.wait_for_space), path, mode, start=writer.tell(), seekable=seekable
+    )
+
+
+def _is_closed_by_failed_block() -> bool:
+    """Return True if ``with fsspec.open(...)`` or a function such as ``to_csv`` is closing its file after an error.
+
+    Their ``__exit__`` only calls ``close``, so only the stack shows the failure. A current exception is not enough: a
+    program may close a file on purpose while it handles one.
+    """
+    error = sys.exception()
+    frame = None if error is None else inspect.currentframe()
+    while frame is not None:
+        if frame.f_code.co_name == "__exit__":
+            is_known = frame.f_globals.get("__name__") in _MODULES_THAT_HIDE_FAILURES
+            return is_known and any(value is error for value in _arguments_of(frame))
+        frame = frame.f_back
+    return False
+
+
+def _arguments_of(frame: FrameType) -> list[object]:
+    found = inspect.getargvalues(frame)
+    rest = () if found.varargs is None else found.locals[found.varargs]
+    return [*map(found.locals.get, found.args), *rest]
+
+
 class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
     """A compressor and its underlying file. ``close`` closes both, because most compressors leave their file open."""
 
-    def __init__(self, compressor: Any, file: RaftfsFile) -> None:
-        self._compressor = compressor
+    has_text_layer = False
+
+    def __init__(self, compress: Callable[..., Any], file: RaftfsFile) -> None:
         self._file = file
+        self._position = file.tell()  # before the compressor writes its header
+        self._compressor = compress(file, mode=file.mode[0])
+        self.name = file.name
 
     def writable(self) -> bool:
         return True
 
+    def seekable(self) -> bool:
+        return self.has_text_layer  # see ``UploadStream.seekable``
+
     def tell(self) -> int:
-        """Return the position in the underlying file, in compressed bytes."""
-        return self._file.tell()
+        """Return the number of bytes written, plus the original file size in append mode."""
+        return self._position
 
     def write(self, data: Any) -> int:
         if self.closed:
             raise ValueError("I/O operation on closed file")
         self._compressor.write(data)
-        return memoryview(data).nbytes
+        written = memoryview(data).nbytes
+        self._position += written
+        return written
 
     def close(self) -> None:
         if self.closed:
@@ -211,11 +371,16 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
 
 
 class TextFile(DiscardOnErrorMixin, io.TextIOWrapper):
-    def __init__(self, file: RaftfsFile | CompressedFile, encoding: str | None = None, **options: Any) -> None:
-        encoding = encoding or "utf-8"
+    def __init__(self, file: RaftfsFile | CompressedFile, mode: FileMode) -> None:
+        self._may_seek = file.seekable()
+        stream = file._writable_stream() if isinstance(file, RaftfsFile) else file
+        stream.has_text_layer = True
         buffer: Any = file
-        super().__init__(buffer, encoding_for_append(encoding) if file.tell() else encoding, **options)
+        super().__init__(buffer, **mode.text_options)
         self._file = file
+
+    def seekable(self) -> bool:
+        return super().seekable() and self._may_seek
 
     def discard(self) -> None:
         self._file.discard()

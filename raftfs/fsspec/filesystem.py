@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import io
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
@@ -30,6 +31,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.client.api.transfers.tree_upload import create_directories
+from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.connections import Connection
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
@@ -685,17 +687,37 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     # Open files
 
-    def open(self, path: str, mode: str = "rb", compression: str | None = None, **options: Any) -> Any:
+    def open(
+        self,
+        path: str,
+        mode: str = "rb",
+        block_size: int | str | None = None,
+        cache_options: dict[str, Any] | None = None,
+        compression: str | None = None,
+        **options: Any,
+    ) -> Any:
         """Open a file as in Python and fsspec. Written data becomes visible when the file is closed, and never if an
-        exception leaves the ``with`` block. ``revision`` or ``at``: read a past version of the file."""
-        if "r" in mode:
-            return super().open(path, mode, compression=compression, **options)
-        text = {name: options.pop(name) for name in ("encoding", "errors", "newline") if name in options}
-        text["newline"] = text.get("newline") or ""  # the default would write the line endings of this platform
-        file = super().open(path, mode.replace("t", "").replace("b", "") + "b", **options)
-        if (name := get_compression(path, compression)) is not None:
-            file = CompressedFile(compr[name](file, mode=mode[0]), file)
-        return file if "b" in mode else TextFile(file, **text)
+        exception leaves the ``with`` block. It takes the options of the client's ``open``, such as ``revision``,
+        ``at``, ``if_match``, ``lease``, ``content_type`` and ``metadata``."""
+        if isinstance(block_size, str) and block_size != "default":  # the third argument up to release 0.4
+            compression = block_size
+            block_size = None
+        text = {name: options.pop(name, None) for name in ("encoding", "errors", "newline")}
+        # Libraries pass their text options in binary modes too, which fsspec's other filesystems accept.
+        parsed = FileMode(mode, options.pop("buffering", -1), **({} if "b" in mode else text))
+        compression = get_compression(self._strip_protocol(path), compression)
+        if parsed.kind == "r":
+            file = super().open(path, "rb", block_size, cache_options, compression, **options)
+        else:
+            binary_mode = parsed.kind + ("b+" if parsed.is_read_write else "b")
+            file = super().open(path, binary_mode, block_size, cache_options, **options)
+            if compression is not None:
+                file = CompressedFile(compr[compression], file)
+        if parsed.is_binary:
+            return file
+        file = io.TextIOWrapper(file, **parsed.text_options) if parsed.kind == "r" else TextFile(file, parsed)
+        file.mode = mode
+        return file
 
     def _open(
         self, path: str, mode: str = "rb", block_size: int | None = None, autocommit: bool = True, **options: Any

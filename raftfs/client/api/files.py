@@ -575,8 +575,8 @@ class FileOperationsMixin(ListingMixin):
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
         *,
-        encoding: str = ...,
-        errors: str = ...,
+        encoding: str | None = ...,
+        errors: str | None = ...,
         **options: Unpack[ReadOptions],
     ) -> Opening[AsyncTextReader]: ...
     @overload
@@ -585,8 +585,8 @@ class FileOperationsMixin(ListingMixin):
         path: StorePath,
         mode: Literal["w", "wt", "x", "xt", "a", "at"],
         *,
-        encoding: str = ...,
-        errors: str = ...,
+        encoding: str | None = ...,
+        errors: str | None = ...,
         **options: Unpack[WriteOptions],
     ) -> Opening[AsyncTextWriter]: ...
 
@@ -595,8 +595,8 @@ class FileOperationsMixin(ListingMixin):
         path: StorePath,
         mode: BinaryMode | TextMode = "r",
         *,
-        encoding: str = "utf-8",
-        errors: str = "strict",
+        encoding: str | None = "utf-8",
+        errors: str | None = "strict",
         **options: Unpack[OpenOptions],
     ) -> Opening[Any]:
         """Open a file: ``with fs.open(path, "rb") as file``. With ``AsyncClient``, use ``async with`` or ``await``, and
@@ -609,13 +609,14 @@ class FileOperationsMixin(ListingMixin):
           ``metadata``, ``parents`` and ``lease``. For "a", those of ``append``. ``timeout`` limits the opening and each
           request of a written file, but not how long the file is open.
 
-        A file opened for reading is seekable, and keeps reading the same version regardless of concurrent writes.
+        A file opened for reading is seekable, and keeps reading the same version for as long as it is open.
         Written data becomes visible atomically when the file is closed, and is discarded if the ``with`` block raises
         an exception. Do not wrap it in ``io.TextIOWrapper``, which closes it even after an exception and so publishes
         a partial file; use a text mode. A written file survives the death of any one server and a pause of up to a day.
 
-        With ``Client``, a written file can also ``seek`` and ``truncate``, except in append mode, and "w+b" can read
-        what it has written. ``seekable`` (only for ``Client``) controls this:
+        With ``Client``, a written file can also ``seek`` and ``truncate``, and "w+" and "w+b" can read what they have
+        written. ``buffering`` and ``newline`` are those of Python's ``open``, except that a file always has a buffer.
+        ``seekable`` (only for ``Client``) controls seeking:
 
         - None: send the data as it is written. Bytes that overwrite sent data are kept until the file is closed, beyond
           1 MiB in a temporary file. With ``checksum``, the file cannot seek.
@@ -627,6 +628,8 @@ class FileOperationsMixin(ListingMixin):
         """
         kind = parse_mode(mode)
         selected = select_options(kind, options)
+        encoding = encoding or "utf-8"
+        errors = errors or "strict"
 
         async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":

@@ -7,12 +7,12 @@ import io
 import os
 import sys
 import weakref
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, get_args, overload
 
 from raftfs import limits
-from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
+from raftfs.client.api.file_objects.open_files import BinaryMode, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions, ReadOptions, WriteOptions, select_options
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.namespace import CALLS
@@ -25,6 +25,7 @@ from raftfs.client.blocking.log_relay import LOG_RELAY
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 from raftfs.client.blocking.reader import RawReader, ReadableFile
+from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.responses import adding_hints_to_errors
@@ -47,7 +48,7 @@ from raftfs.models import Bookmark, Entry
 P = ParamSpec("P")
 T = TypeVar("T")
 C = TypeVar("C", bound=Callable[..., Any])
-ReadWriteMode: TypeAlias = Literal["w+b", "wb+"]
+ReadWriteMode: TypeAlias = Literal["w+b", "wb+", "x+b", "xb+"]
 
 
 def blocking_method(
@@ -216,26 +217,32 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         return self.list(path)
 
     @overload
-    def _open(self, path: StorePath, mode: Literal["rb"], **options: Unpack[ReadOptions]) -> ReadableFile: ...
+    def _open(
+        self, path: StorePath, mode: Literal["rb"], buffering: int = ..., **options: Unpack[ReadOptions]
+    ) -> ReadableFile: ...
     @overload
     def _open(
         self,
         path: StorePath,
         mode: Literal["wb", "xb", "ab"],
+        buffering: int = ...,
         *,
         seekable: bool | None = ...,
         **options: Unpack[WriteOptions],
     ) -> WritableFile: ...
     @overload
-    def _open(self, path: StorePath, mode: ReadWriteMode, **options: Unpack[WriteOptions]) -> ReadWriteFile: ...
+    def _open(
+        self, path: StorePath, mode: ReadWriteMode, buffering: int = ..., **options: Unpack[WriteOptions]
+    ) -> ReadWriteFile: ...
     @overload
     def _open(
         self,
         path: StorePath,
         mode: Literal["r", "rt"] = ...,
+        buffering: int = ...,
         *,
-        encoding: str = ...,
-        errors: str = ...,
+        encoding: str | None = ...,
+        errors: str | None = ...,
         newline: str | None = ...,
         **options: Unpack[ReadOptions],
     ) -> io.TextIOWrapper: ...
@@ -243,10 +250,11 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     def _open(
         self,
         path: StorePath,
-        mode: Literal["w", "wt", "x", "xt", "a", "at"],
+        mode: Literal["w", "wt", "x", "xt", "a", "at", "w+", "x+"],
+        buffering: int = ...,
         *,
-        encoding: str = ...,
-        errors: str = ...,
+        encoding: str | None = ...,
+        errors: str | None = ...,
         newline: str | None = ...,
         seekable: bool | None = ...,
         **options: Unpack[WriteOptions],
@@ -256,47 +264,58 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     def _open(
         self,
         path: StorePath,
-        mode: BinaryMode | TextMode | ReadWriteMode = "r",
+        mode: BinaryMode | TextMode | ReadWriteMode | Literal["w+", "x+"] = "r",
+        buffering: int = -1,
         *,
-        encoding: str = "utf-8",
-        errors: str = "strict",
+        encoding: str | None = "utf-8",
+        errors: str | None = "strict",
         newline: str | None = None,
         seekable: bool | None = None,
         **options: Unpack[OpenOptions],
     ) -> io.BufferedReader | WritableFile | ReadWriteFile | io.TextIOWrapper:
-        is_read_write = mode in get_args(ReadWriteMode)
-        kind = parse_mode("wb" if is_read_write else mode)
-        selected = select_options(kind, options)
+        parsed = FileMode(mode, buffering, encoding, errors, newline)
+        selected = select_options(parsed.kind, options)
+        if parsed.kind == "r":
+            return self._open_for_reading(path, parsed, selected)
+        raw = self._open_raw_writer(path, parsed, seekable, selected)
+        file = ReadWriteFile(raw, buffering) if parsed.is_read_write else WritableFile(raw, buffering)
+        return file if parsed.is_binary else WritableTextFile(file, parsed)
+
+    open = extended_method(_open)
+
+    def _open_for_reading(
+        self, path: StorePath, mode: FileMode, options: dict[str, Any]
+    ) -> ReadableFile | io.TextIOWrapper:
+        reader = self._run_on_loop(lambda c: c._reader_for(path, options))
+        raw = RawReader(self._get_runtime, reader, str(path))
+        file = ReadableFile(raw, max(mode.buffering, limits.CLIENT_SEEK_BYTES))
+        if mode.is_binary:
+            return file
+        text = io.TextIOWrapper(file, **mode.text_options)
+        text.mode = mode.name  # type: ignore[misc]
+        return text
+
+    def _open_raw_writer(
+        self, path: StorePath, mode: FileMode, seekable: bool | None, options: dict[str, Any]
+    ) -> RawWriter:
+        kind = mode.kind
+        assert kind != "r"
         if kind == "a" and seekable:
-            raise ValueError("a file that is opened for appending cannot seek")
-        thread = self._get_runtime().thread
-        if kind == "r":
-            raw = RawReader(self, thread, self._run_on_loop(lambda c: c._reader_for(path, selected)), str(path))
-            file = ReadableFile(raw, limits.CLIENT_SEEK_BYTES)
-            if "b" in mode:
-                return file
-            return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)
-        if is_read_write:
+            raise ValueError("a file that is opened for appending cannot seek back to overwrite data")
+        if mode.is_read_write:
             seekable = True
-        elif not seekable and (kind == "a" or "checksum" in selected):
+        elif not seekable and "checksum" in options:
             seekable = False
-        keeps_copy = bool(seekable)
-        writer = self._run_on_loop(lambda c: c._writer_for(path, kind, selected))
-        if seekable is None:
+        if isinstance(options.get("metadata"), Mapping):
+            options["metadata"] = dict(options["metadata"])  # on this thread, because it may run the caller's code
+        writer = self._run_on_loop(lambda c: c._writer_for(path, kind, options))
+        keeps_copy = False
+        if seekable is None and kind != "a":
             keeps_copy = not self._run_on_loop(
                 lambda c: can_patch_uploads(c._transport, paths.normalize(path), options.get("timeout"))
             )
-        stream = RawWriter(
-            self, thread, writer, str(path), seekable=seekable, keeps_copy=keeps_copy, readable=is_read_write
-        )
-        if is_read_write:
-            return ReadWriteFile(stream)
-        writable = WritableFile(stream)
-        if "b" in mode:
-            return writable
-        return WritableTextFile(writable, encoding_for_append(encoding) if writer.tell() else encoding, errors, newline)
-
-    open = extended_method(_open)
+        thread = self._get_runtime().thread
+        return RawWriter(self, thread, writer, str(path), mode, seekable=seekable, keeps_copy=keeps_copy)
 
     @with_docstring_of(AsyncClient.lease)
     @contextmanager

@@ -6,16 +6,23 @@ import asyncio
 import io
 import os
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
+from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.blocking.standard_io import find_position, require_open
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 T = TypeVar("T")
+
+
+class _Runtime(Protocol):
+    thread: EventLoopThread
+    client: AsyncClient
 
 
 class ReadableFile(io.BufferedReader):
@@ -33,10 +40,12 @@ class ReadableFile(io.BufferedReader):
 class RawReader(io.RawIOBase):
     """The seekable raw stream under ``io.BufferedReader``. It reads a single version of the file."""
 
-    def __init__(self, client: object, thread: EventLoopThread, reader: AsyncReader, name: str) -> None:
+    mode = "rb"
+
+    def __init__(self, get_runtime: Callable[[], _Runtime], reader: AsyncReader, name: str) -> None:
         super().__init__()
-        self._client = client  # its finalizer would stop the thread
-        self._thread = thread
+        self._get_runtime = get_runtime  # keeps the client alive, whose finalizer would stop the thread
+        self._runtime = get_runtime()
         self._reader = reader
         # The reader is further if a call was interrupted before it had returned its data.
         self._position = reader.tell()
@@ -44,17 +53,36 @@ class RawReader(io.RawIOBase):
         self.name = name
 
     def _run(self, call: Callable[[], Awaitable[T]]) -> T:
+        require_open(self)
+        if (runtime := self._get_runtime()) is not self._runtime:
+            self._move_to(runtime)
+
         async def run_at(position: int) -> T:
             async with self._turn:
                 await self._reader.seek(position)
                 return await call()
 
-        return self._thread.run(run_at(self._position))
+        return self._runtime.thread.run(run_at(self._position))
+
+    def _move_to(self, runtime: _Runtime) -> None:
+        """Continue with new connections, as a forked child must."""
+
+        async def reopen() -> AsyncReader:
+            return AsyncReader(runtime.client._transport, self._reader._pinned, runtime.client._read_holds)
+
+        reader = runtime.thread.run(reopen())
+        reader.size = self._reader.size
+        self._inherited = self._reader  # its finalizers must not touch the parent's connection
+        self._reader = reader
+        self._turn = asyncio.Lock()
+        self._runtime = runtime
 
     def readable(self) -> bool:
+        require_open(self)
         return True
 
     def seekable(self) -> bool:
+        require_open(self)
         return True
 
     def readinto(self, buffer: WriteableBuffer) -> int:
@@ -65,23 +93,22 @@ class RawReader(io.RawIOBase):
         return len(part)
 
     def readall(self) -> bytes:
-        data = self._run(self._reader.read)
+        data = self._run(lambda: self._reader.read())
         self._position += len(data)
         return data
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        self._position = self._run(lambda: self._reader.seek(offset, whence))
+        self._position = find_position(offset, whence, self.tell(), self._reader.size)
         return self._position
 
     def tell(self) -> int:
-        if self.closed:
-            raise ValueError("I/O operation on closed file")
+        require_open(self)
         return self._position
 
     def close(self) -> None:
         if not self.closed:
             # Do not wait, because the garbage collector may call this on any thread.
-            self._thread.spawn(_close_in_turn(self._reader, self._turn))
+            self._runtime.thread.spawn(_close_in_turn(self._reader, self._turn))
         super().close()
 
 

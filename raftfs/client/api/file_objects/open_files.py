@@ -110,10 +110,12 @@ class AsyncTextWriter(OpenFile):
     def __init__(self, writer: AsyncWriter, encoding: str, errors: str) -> None:
         self._writer = writer
         self._encoder = codecs.getincrementalencoder(encoding)(errors)
+        self._has_written = False  # an empty file has no byte order mark
 
     async def write(self, text: str) -> int:
         """Write all of ``text``, and return its length in characters."""
         await self._writer.write(self._encoder.encode(text))
+        self._has_written = True
         return len(text)
 
     @property
@@ -123,7 +125,7 @@ class AsyncTextWriter(OpenFile):
 
     async def close(self) -> None:
         """Close the file, which makes its new content visible. Raises the same errors as the client's ``write``."""
-        if not self._writer.closed and (rest := self._encoder.encode("", final=True)):
+        if self._has_written and not self._writer.closed and (rest := self._encoder.encode("", final=True)):
             try:
                 await self._writer.write(rest)
             except BaseException:
@@ -161,9 +163,9 @@ class Opening(Generic[F]):
 
 
 def parse_mode(mode: str) -> ModeLetter:
-    """Return the first letter of an ``open`` mode. Raise ValueError for unsupported modes such as ``r+``."""
-    kind, rest = mode[:1], mode[1:]
-    if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
+    """Return the main letter of an ``open`` mode. Raise ValueError for unsupported modes such as ``r+``."""
+    kind = mode.replace("b" if "b" in mode else "t", "", 1)
+    if kind not in ("r", "w", "x", "a"):
         raise ValueError(
             f"mode must be one of rb wb xb ab r w x a, not {mode!r}: a file can be read, appended to or replaced, "
             "but not modified in place"
