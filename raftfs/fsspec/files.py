@@ -111,6 +111,9 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
 
     # fsspec's methods lack arguments, and differ from Python's in their errors and for empty or closed files.
 
+    def __hash__(self) -> int:
+        return super().__hash__() if self._stream is None else id(self)
+
     def readable(self) -> bool:
         require_open(self)
         return self._stream is None or self._stream.readable()

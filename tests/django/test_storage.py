@@ -19,10 +19,10 @@ from django.contrib.staticfiles.storage import ManifestFilesMixin
 from django.core.exceptions import SuspiciousFileOperation
 from django.core.files import File
 from django.core.files.base import ContentFile
-from django.core.files.storage import default_storage, storages
+from django.core.files.storage import FileSystemStorage, default_storage, storages
 from django.core.files.uploadedfile import TemporaryUploadedFile
 from django.core.management import call_command
-from django.db import connection, models
+from django.db import connection, models, transaction
 from django.test import override_settings
 
 from raftfs import Client, limits
@@ -203,3 +203,23 @@ def test_closed_file_rejects_writes() -> None:
             call()
     with file.open("rb"):
         assert file.read() == b"in time"
+
+
+def test_urls_are_those_of_the_local_storage() -> None:
+    for name in ("a", "/a", "a/b c/", "a\\b", ""):
+        assert Storage("/d", "/media/").url(name) == FileSystemStorage("/d", "/media/").url(name)
+    assert Storage("/d", "/media/").url(None) == "/media/"
+
+
+def test_exports_see_the_rows_of_the_callers_transaction(raftfs_client: Client) -> None:
+    class Export(File):
+        def chunks(self, chunk_size: int | None = None) -> Iterator[bytes]:
+            for row in connection.cursor().execute("select id from orders"):
+                yield b"%d," % row
+
+    with transaction.atomic():
+        connection.cursor().execute("create table orders as select 1 as id union select 2")
+        raftfs_client.write("/written", Export(None).chunks())
+        Storage().save("saved", Export(None))
+        transaction.set_rollback(True)
+    assert raftfs_client.read("/written") == raftfs_client.read("/saved") == b"1,2,"

@@ -98,7 +98,8 @@ async def test_short_read_after_a_seek_downloads_only_256_kib(scripted: Scripted
             return file.read(10)
 
     assert await asyncio.to_thread(read) == data[1_000_000:1_000_010]
-    assert scripted.seen[-1].headers["Range"] == f"bytes=1000000-{1_000_000 + 256 * 1024 - 1}"
+    ranges = [one.headers["Range"] for one in scripted.seen if "Range" in one.headers]
+    assert ranges == [f"bytes=1000000-{1_000_000 + 256 * 1024 - 1}"]
 
 
 def test_open_files_work_with_zipfile_csv_and_shutil(blocking: Client, folder: str) -> None:

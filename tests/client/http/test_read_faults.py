@@ -70,13 +70,14 @@ async def test_reads_are_retried_after_transient_errors(
 
 
 async def test_open_file_never_switches_to_another_version(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    scripted.play(content(BIG), content(BIG), content(bytes(len(BIG)), etag='"r6"'))
+    scripted.play(content(BIG))
     async with quick.open("/f", "rb") as file:
         assert await file.read(3) == BIG[:3]
+        scripted.play(content(bytes(len(BIG)), etag='"r6"'))
         await file.seek(-3, os.SEEK_END)
         with pytest.raises(errors.Conflict):
             await file.read(3)
-    assert [seen.target for seen in scripted.seen[1:]] == ["/v1/files/f?revision=9"] * 2
+    assert {seen.target for seen in scripted.seen if seen.method == "GET"} == {"/v1/files/f?revision=9"}
 
 
 async def test_download_of_an_old_version_resumes_at_the_same_revision(

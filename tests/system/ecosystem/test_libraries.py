@@ -26,6 +26,14 @@ def store(raftfs_client: Client) -> Client:
     return raftfs_client
 
 
+@pytest.mark.parametrize("path", ["/q3.csv", "/q3.csv.gz"])
+def test_failing_to_csv_keeps_the_stored_file(store: Client, path: str) -> None:
+    entry = store.write(path, b"good")
+    with pytest.raises(UnicodeEncodeError):
+        FRAME.assign(region="süd").to_csv(f"raftfs://{path}", encoding="ascii")
+    assert store.stat(path) == entry
+
+
 def test_pandas_round_trips_csv_and_parquet(store: Client) -> None:
     FRAME.to_csv("raftfs:///reports/q3.csv", index=False)
     assert pandas.read_csv("raftfs:///reports/q3.csv").equals(FRAME)

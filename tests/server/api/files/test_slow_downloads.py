@@ -100,3 +100,23 @@ async def test_one_token_cannot_take_all_download_slots(entries: int, admitted: 
         with pytest.raises(errors.Overloaded, match="greedy"):
             downloads.enter_context(slots.acquire(greedy, entries))
         downloads.enter_context(slots.acquire(Caller("other", []), entries))
+
+
+async def test_idle_open_file_keeps_its_version(cluster: InProcessCluster, client: AsyncClient) -> None:
+    async with client.open("/d/log", "rb") as file:
+        await until(lambda: any(node.service.files.holds.has_open_files for node in cluster.nodes.values()))
+        unprotected = await client.write("/d/log", b"second")
+        await client.remove("/d", recursive=True)
+        await cluster.nodes["n1"].service.retention.prune_history()
+        with pytest.raises(errors.Pruned):
+            await client.read("/d/log", revision=unprotected.revision)
+        assert await file.read() == b"first"
+
+
+async def test_visitor_of_a_share_cannot_hold_a_revision(
+    client: AsyncClient, url: str, http: aiohttp.ClientSession
+) -> None:
+    await client.share("/d", public=True)
+    for query, status in (("public=true", 200), ("public=true&hold=true", 403)):
+        async with http.head(f"{url}/v1/files/d/log?{query}") as response:
+            assert response.status == status

@@ -108,6 +108,29 @@ async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_d
             await three.read("n2", "/f", then)
 
 
+async def test_new_leader_gives_clients_time_to_renew_their_holds(three: FakeCluster) -> None:
+    old, _ = await three.put("/f", b"old")
+    then = ReadOptions(revision=old.revision)
+    with three.leader.files.holds.hold_for_download(old.revision, "file"):
+        await three.put("/f", b"new")
+        await prune(three)
+    three.log.set_leader("n2")
+    await prune(three)
+    assert await three.read("n2", "/f", then) == b"old"
+    three.clock.advance(limits.HOLD_GRACE_S + 1)
+    await prune(three)
+    with pytest.raises(errors.Pruned):
+        await three.read("n2", "/f", then)
+
+
+async def test_hold_of_an_open_file_is_recorded_before_pruning_is_due(three: FakeCluster) -> None:
+    old, _ = await three.put("/f", b"old")
+    three.services["n3"].files.hold_open_file("/f", old.revision)
+    await three.leader.collector.run_round()  # polls the members
+    await three.leader.retention.prune_history()
+    assert three.leader.reader.run_query(load_read_hold_snapshot_names)
+
+
 @pytest.mark.parametrize("downloads", [70, pytest.param(1000, marks=pytest.mark.deep)])
 async def test_many_downloads_each_protect_their_own_revision(three: FakeCluster, downloads: int) -> None:
     with ExitStack() as holds:
