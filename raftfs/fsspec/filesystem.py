@@ -26,6 +26,7 @@ from raftfs import limits
 from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress, Transaction
 from raftfs.client import environment as variables
 from raftfs.client.api.file_objects.open_files import parse_mode
+from raftfs.client.api.file_objects.open_options import check_write_options
 from raftfs.client.api.history import History, find_snapshot_revision
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
@@ -725,7 +726,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return RaftfsFile(self, path, mode, block_size, autocommit, **options)
 
     async def open_async(
-        self, path: str, mode: str = "rb", revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
+        self,
+        path: str,
+        mode: str = "rb",
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        **options: Any,
     ) -> AsyncReader | AsyncWriter | TransactionFile:
         """Open a file for reading or writing bytes with ``await``."""
         kind = parse_mode(mode)
@@ -734,16 +740,22 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 f"mode must be one of rb wb xb ab, not {mode!r}: fsspec does not support asynchronous text files"
             )
         path = self._strip_protocol(path)
+        options |= {"revision": revision, "at": at}
         if kind == "r":
-            return await self.client.open_reader(path, revision=await self.find_revision(revision, at))
+            return await self.client._reader_for(path, await self._read_options(options))
         self._require_writable()
+        selected = call_options.select(options, call_options.WRITE | {"offset"})
+        selected = check_write_options(kind, {"parents": True} | selected)
         running = RaftfsTransaction.current(self)
         if running is None:
-            return await self.client.open_writer(path, kind, parents=True)
+            return await self.client._writer_for(path, kind, selected)
+        if kind == "a" and "content_type" in selected:
+            raise ValueError("content_type cannot be used with mode 'a' in a transaction: create the file first")
         position = 0
         if kind != "w":  # "w" is not checked now, because the path may change before the commit
             position = (await self.client.open_writer(path, kind, parents=True)).tell()
-        return TransactionFile(running, path, kind, position, BufferedUpload(self.client._transport, path))
+        selected = running.take_options(selected)
+        return TransactionFile(running, path, kind, position, BufferedUpload(self.client._transport, path), selected)
 
     # Versions
 

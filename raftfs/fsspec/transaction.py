@@ -127,11 +127,18 @@ class TransactionFile:
     closed = False
 
     def __init__(
-        self, transaction: RaftfsTransaction, path: str, kind: ModeLetter, position: int, content: BufferedUpload
+        self,
+        transaction: RaftfsTransaction,
+        path: str,
+        kind: ModeLetter,
+        position: int,
+        content: BufferedUpload,
+        options: Mapping[str, Any],
     ) -> None:
         self.path = path
         self._changes = transaction.changes
         self._kind = kind
+        self._options = options
         self._start = position
         self._content = content
         self._lock = asyncio.Lock()
@@ -164,9 +171,9 @@ class TransactionFile:
         if not isinstance(body, StagedBody):
             self._content.discard()  # other files must not wait for this memory until the commit
         if self._kind == "a":
-            self._changes.append(self.path, body, parents=True)
+            self._changes.append(self.path, body, **self._options)
         else:
-            self._changes.write(self.path, body, if_absent=self._kind == "x", parents=True)
+            self._changes.write(self.path, body, **self._options)
         self.is_added = True
 
     def _require_open(self) -> None:
