@@ -14,10 +14,10 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any, NamedTuple, TypeVar, cast
 
+from raftfs.client.threads import to_thread
 from raftfs.common.native_threads import (
     Mailbox,
 )
-from raftfs.common.thread_pool import to_thread
 
 T = TypeVar("T")
 

@@ -19,7 +19,7 @@ from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.blocking.upload_stream import UploadStream
-from raftfs.common.thread_pool import to_thread
+from raftfs.client.threads import to_thread
 from raftfs.models import Entry
 
 _WRITTEN_FILE_BUFFER_BYTES: Final = 16 * 1024  # the additional buffer of each blocking file

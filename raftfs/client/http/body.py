@@ -15,7 +15,6 @@ import os
 import select
 import stat as stat_flags
 import sys
-import threading
 import weakref
 import zlib
 from abc import ABC, abstractmethod
@@ -29,6 +28,7 @@ from raftfs.client.http.sources import as_bytes, can_rewind, is_plain_file, iter
 from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.client.threads import to_thread
 from raftfs.common.disk import portability
+from raftfs.common.native_threads import native_lock
 from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
 
@@ -188,7 +188,7 @@ class FileObjectBody(SeekableBody):
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
-        self._lock = threading.Lock()
+        self._lock = native_lock()
         self._start = file.tell()
         self.size = max(0, file.seek(0, os.SEEK_END) - self._start)
         file.seek(self._start)

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from tempfile import SpooledTemporaryFile
 from typing import NamedTuple
 
 from raftfs.client.http.body import SeekableBody
-from raftfs.common.thread_pool import to_thread
+from raftfs.client.threads import to_thread
+from raftfs.common.native_threads import native_lock
 from raftfs.limits import CLIENT_BLOCK_BYTES, TRANSACTION_MEMORY_BYTES_MAX
 
 
@@ -23,7 +23,7 @@ class Spool:
 
     def __init__(self) -> None:
         self._file = SpooledTemporaryFile(TRANSACTION_MEMORY_BYTES_MAX)  # noqa: SIM115 - see __del__
-        self._lock = threading.Lock()
+        self._lock = native_lock()
         self._size = 0
         self._error: OSError | None = None  # final, because a failed move to the disk loses earlier blocks
 
