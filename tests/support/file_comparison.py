@@ -51,7 +51,9 @@ def compare_with_local_file(
 
 
 def _text(rng: random.Random) -> str:
-    return "".join(rng.choices(["a", "line ", "ü", "日", "\n", "\r\n", "\r"], k=rng.choice(_LENGTHS)))
+    pattern = "".join(rng.choices(["a", "a longer line " * 9, "ü", "日", "\n", "\r\n", "\r"], k=30))
+    length = rng.choice(_LENGTHS)
+    return (pattern * (length // len(pattern) + 1))[:length]
 
 
 def _choose_step(rng: random.Random, mode: str) -> Step:
