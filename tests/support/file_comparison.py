@@ -47,6 +47,10 @@ def compare_with_local_file(
                 continue
             history.append(repr(step)[:40])
             assert _apply(found, step, mode) == _apply(expected, step, mode), (seed, options, history)
+            if mode == "w+" and not expected.closed:
+                expected.flush()  # see ``ReadWriteFile.read1``
+                if step[0].startswith(("read", "__next__")):  # a write would now go wherever the readahead ended
+                    assert found.seek(0, os.SEEK_END) == expected.seek(0, os.SEEK_END)
     assert client.read(path) == local.read_bytes(), (seed, options, history)
 
 

@@ -144,6 +144,10 @@ class ReadWriteFile(_AtomicWriteMixin, io.BufferedRandom):
         super().__init__(raw, max(buffering, _WRITTEN_FILE_BUFFER_BYTES))
         self._below = raw
 
+    def read1(self, size: int = -1, /) -> bytes:
+        self.flush()  # early releases of Python 3.11 do not, and then write the buffer at the wrong position
+        return super().read1(size)
+
 
 class WritableTextFile(_AtomicWriteMixin, io.TextIOWrapper):
     """A file opened with "w", "x" or "a". Use it as a context manager: the text becomes visible when the file is
