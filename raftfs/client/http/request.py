@@ -76,9 +76,9 @@ class Request:
 
     @property
     def is_renewal(self) -> bool:
-        """True if the request keeps a lease or an upload from expiring."""
+        """True if the request keeps a lease, an upload or a read hold from expiring."""
         if self.method == "HEAD":
-            return "peek" in self.query and self.target.startswith("/v1/uploads/")
+            return "hold" in self.query or ("peek" in self.query and self.target.startswith("/v1/uploads/"))
         return self.method == "PATCH" and self.target.startswith("/v1/leases/")
 
     @property
