@@ -76,7 +76,7 @@ class RawWriter(UploadStream):
             return
         super().close()
         self._writer.closed = True
-        if wait:
+        if wait and not self._thread.is_inherited:  # a forked child leaves the upload to its parent
             self._thread.run(self._writer.abort())
         else:
             self._thread.spawn(self._writer.abort())

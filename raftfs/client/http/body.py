@@ -15,15 +15,16 @@ import os
 import select
 import stat as stat_flags
 import sys
-import weakref
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from functools import partial
 from itertools import chain
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
 from raftfs.client.callbacks import run_callers_code
+from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.sources import as_bytes, can_rewind, is_plain_file, iter_blocks, measure_rest, read_blocks
 from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.client.threads import to_thread
@@ -115,7 +116,7 @@ class PathBody(SeekableBody):
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.fspath(path)
         self._fd = portability.open_read_only(self._path)
-        self._finalizer = weakref.finalize(self, os.close, self._fd)
+        self._finalizer = Finalizer(self, partial(os.close, self._fd))
         self.initial_identity = self.stat_identity()
         self.size = self.initial_identity[2]
         self._checksums: dict[int, tuple[int, int]] = {}  # block offset → (length, CRC) when first read
@@ -129,7 +130,7 @@ class PathBody(SeekableBody):
         return f"<PathBody of {self._path!r}, {self.size} bytes>"
 
     def close(self) -> None:
-        self._finalizer()
+        self._finalizer.run()
 
     def stat_identity(self) -> tuple[int, ...]:
         """Return the device, inode, size, mtime and ctime (in ns), which change whenever the file does."""

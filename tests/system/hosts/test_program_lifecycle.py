@@ -150,6 +150,31 @@ def test_stalled_sources_delay_no_other_call(launcher: Launcher) -> None:
     launcher.run_script(script)
 
 
+def test_forked_child_continues_a_reader_and_leaves_the_rest_to_its_parent(launcher: Launcher) -> None:
+    script = """
+        import gc, os, sys, raftfs
+        data = os.urandom(3_000_000)
+        with raftfs.connect() as fs:
+            fs.write(PATH, data)
+            with fs.open(PATH, "rb") as reader, fs.watch("/") as events, fs.open(PATH, "wb") as writer:
+                reader.read(1)
+                writer.write(b"parent")
+                if os.fork() == 0:
+                    assert reader.read() == data[1:]
+                    try:
+                        next(events)
+                    except RuntimeError as error:
+                        print(error)
+                    sys.exit()
+                assert os.wait()[1] == 0
+                assert reader.read() == data[1:]
+                writer.close()
+                assert next(events).changes[0].path == PATH
+            assert fs.read(PATH) == b"parent"
+    """
+    assert "parent process" in launcher.run_script(script)
+
+
 def test_greenlets_share_a_client_and_see_no_event_loop(launcher: Launcher) -> None:
     script = """
         from gevent import monkey
