@@ -16,7 +16,7 @@ from raftfs import config, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.file_objects.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.api.file_objects.open_options import OpenOptions
-from raftfs.client.blocking.client import ReadWriteMode
+from raftfs.client.blocking.client import ReadWriteMode, ReadWriteTextMode
 from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
 from raftfs.common.http.request import ConnectionPeer
@@ -72,7 +72,7 @@ UNEXPORTED_TYPES = {
     Configured,  # the base of both clients
     Opening,  # only for `async with`
     BucketChanges, OpenOptions,  # only for keyword arguments
-    BinaryMode, ReadWriteMode, TextMode,  # the modes of Python's open
+    BinaryMode, ReadWriteMode, ReadWriteTextMode, TextMode,  # the modes of Python's open
 }  # fmt: skip
 
 

@@ -49,6 +49,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 C = TypeVar("C", bound=Callable[..., Any])
 ReadWriteMode: TypeAlias = Literal["w+b", "wb+", "x+b", "xb+"]
+ReadWriteTextMode: TypeAlias = Literal["w+", "x+"]
 
 
 def blocking_method(
@@ -264,7 +265,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     def _open(
         self,
         path: StorePath,
-        mode: BinaryMode | TextMode | ReadWriteMode | Literal["w+", "x+"] = "r",
+        mode: BinaryMode | TextMode | ReadWriteMode | ReadWriteTextMode = "r",
         buffering: int = -1,
         *,
         encoding: str | None = "utf-8",
