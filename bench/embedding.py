@@ -1,7 +1,8 @@
 """Compares a thread and a child process for an embedded node: ``python -m bench.embedding``.
 
 An application embeds the leader of three nodes. Another client writes 4 KiB at a time, while the application is idle,
-computes in Python, or is blocked in a C call that keeps the GIL. The activities take turns in each round.
+computes in Python, or is blocked in a C call that keeps the GIL. The activities take turns in each round. Each
+ends after ``--seconds``, which therefore limits the latency of a stalled write.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import ctypes
+import logging
 import multiprocessing
 import os
 import statistics
@@ -54,11 +56,13 @@ def node_in_thread(config: raftfs.NodeConfig) -> Iterator[None]:
 HOSTS = {"thread": node_in_thread, "process": raftfs.Node}
 
 
-def run_application(host: str, config: raftfs.NodeConfig, commands: Connection) -> None:
+def run_application(host: str, config: raftfs.NodeConfig, commands: Connection, seconds: float) -> None:
+    logging.disable(logging.WARNING)
     with HOSTS[host](config):
         while (activity := commands.recv()) is not None:
             commands.send("started")
-            while not commands.poll():
+            end_s = time.monotonic() + seconds
+            while time.monotonic() < end_s and not commands.poll():
                 ACTIVITIES[activity]()
 
 
@@ -87,7 +91,7 @@ def measure(host: str, directory: Path, rounds: int, seconds: float) -> dict[str
     )
     context = multiprocessing.get_context("spawn")
     commands, theirs = context.Pipe()
-    application = context.Process(target=run_application, args=(host, embedded, theirs), daemon=True)
+    application = context.Process(target=run_application, args=(host, embedded, theirs, seconds), daemon=True)
     application.start()
     theirs.close()
     results = {activity: Result() for activity in ACTIVITIES}
@@ -114,6 +118,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=1.9, help="of each activity in each round")
     options = parser.parse_args()
+    logging.disable(logging.WARNING)  # members report each other as down while they start and stop
     print("| Node in a | Application | Writes | p50 | p99 | Slowest | p50 relative to idle | Elections |")
     print("| --- " * 8 + "|")
     for host in HOSTS:
