@@ -115,7 +115,10 @@ def test_workers_share_a_node(tmp_path: Path, ports: dict[int, int], server: str
 def test_frozen_application_runs_once_and_serves_the_dashboard_and_thumbnails(tmp_path: Path) -> None:
     (config,) = configure(tmp_path)
     (tmp_path / "app.py").write_text('import sys; print("application code", file=sys.stderr)' + PRELUDE + FROZEN_APP)
-    subprocess.run([sys.executable, "-m", "PyInstaller", "--onefile", "app.py"], cwd=tmp_path, check=True)
+    build = [sys.executable, "-m", "PyInstaller", "--onefile", "app.py"]
+    # Other libraries import these if they are installed, which only makes the build slower.
+    build += [f"--exclude-module={name}" for name in ("IPython", "hypothesis", "mypy", "pygments", "setuptools")]
+    subprocess.run(build, cwd=tmp_path, check=True)
     command = [tmp_path / "dist/app", config.model_dump_json()]
     result = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
     assert (result.returncode, result.stdout) == (0, "text/html\nimage/webp\n"), result.stderr
