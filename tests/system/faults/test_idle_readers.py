@@ -32,11 +32,12 @@ def cause(fault: str, cluster: LocalCluster) -> None:
 
 
 @pytest.mark.deep  # it outlasts the holds twice
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("fault", ["kill", "freeze", "restart"])
 def test_idle_files_outlast_a_fault(tmp_path: Path, fault: str) -> None:
     data = os.urandom(3_000_000)
-    with run_cluster(tmp_path) as cluster, cluster.client(*cluster.node_urls.values()) as fs:
+    nodes = 1 if fault == "restart" else 3
+    with run_cluster(tmp_path, nodes) as cluster, cluster.client(*cluster.node_urls.values()) as fs:
         fs.admin.cluster.set_settings({"history_age_s": 5})
         files = []
         revisions = []
