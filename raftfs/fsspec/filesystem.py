@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import partial
 from glob import has_magic
 from pathlib import Path
-from typing import IO, Any, Final, Literal, Self
+from typing import IO, Any, Final, Literal, Self, cast
 
 from fsspec.asyn import AsyncFileSystem, sync, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
@@ -217,9 +217,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _view(self) -> Self:
         """Return a copy for a single call. fsspec's bulk methods pass their options on for each file, but not when they
         look up paths or create directories, so the copy carries them. Only its coroutines may be used."""
-        view = object.__new__(type(self))
-        vars(view).update(vars(self))
-        return view
+        view: Any = object.__new__(type(self))
+        view.__dict__ = dict(vars(self))
+        return cast("Self", view)
 
     async def _view_for_reading(self, options: dict[str, Any]) -> Self:
         """Move the read options from ``options`` to a view."""

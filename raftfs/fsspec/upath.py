@@ -70,16 +70,16 @@ class RaftfsPath(UPath):
         found: Self = self.with_segments(text).resolve()
         return found
 
-    def _shares_a_server_with(self, other: RaftfsPath) -> bool:
+    def _shares_a_server_with(self, other: UPath) -> bool:
         return not set(self.fs.client.options.endpoints).isdisjoint(other.fs.client.options.endpoints)
 
     def copy(self, target: Any, **options: Any) -> Any:
         _reject_copy_options(options)
         return super().copy(target, **options)
 
-    def _copy_from(self, source: Any, follow_symlinks: bool = True, **options: Any) -> None:
+    def _copy_from(self, *arguments: Any, **options: Any) -> None:
         _reject_copy_options(options)
-        super()._copy_from(source, follow_symlinks, **options)
+        super()._copy_from(*arguments, **options)
 
     def move_into(self, target_dir: Any, **options: Any) -> Any:
         _reject_copy_options(options)
