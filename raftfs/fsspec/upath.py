@@ -11,6 +11,7 @@ from fsspec.asyn import sync
 from upath import UPath
 
 from raftfs.client.local import modes
+from raftfs.common import paths
 from raftfs.fsspec import urls
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
@@ -77,9 +78,14 @@ class RaftfsPath(UPath):
         _reject_copy_options(options)
         return super().copy(target, **options)
 
-    def _copy_from(self, *arguments: Any, **options: Any) -> None:
+    def _copy_from(self, source: Any, *arguments: Any, **options: Any) -> None:
         _reject_copy_options(options)
-        super()._copy_from(*arguments, **options)
+        # UPath compares only the URLs, and its ``move`` deletes the source after the copy.
+        if isinstance(source, RaftfsPath) and self._shares_a_server_with(source):
+            source_path = paths.normalize(source.resolve().path)
+            if paths.is_inside(paths.normalize(self.resolve().path), source_path):
+                raise OSError(errno.EINVAL, f"cannot copy or move {source} onto or into itself", str(self))
+        super()._copy_from(source, *arguments, **options)
 
     def move_into(self, target_dir: Any, **options: Any) -> Any:
         _reject_copy_options(options)

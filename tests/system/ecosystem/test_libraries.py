@@ -135,6 +135,16 @@ def test_universal_pathlib_reads_writes_renames_and_deletes_files() -> None:
     assert [path.name for path in (top / "d [1]").glob("*")] == ["f"]
 
 
+def test_universal_pathlib_does_not_move_a_file_to_another_url_of_itself(store: Client) -> None:
+    from upath import UPath
+
+    store.write("/only-copy", b"data")
+    alias = UPath("raftfs:///only-copy", endpoints=list(store.options.endpoints))
+    with pytest.raises(OSError, match="itself"):
+        UPath("raftfs:///only-copy").move(alias)
+    assert store.read("/only-copy") == b"data"
+
+
 def test_universal_pathlib_replaces_as_pathlib_does(store: Client) -> None:
     from upath import UPath
 
