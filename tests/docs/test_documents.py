@@ -43,6 +43,7 @@ PAGES = (
     "docs/how-to/sharing.md",
     "docs/how-to/users.md",
     "docs/how-to/leases.md",
+    "docs/how-to/hosts.md",
     "docs/operations/certificates.md",
     "docs/operations/security.md",
     "docs/operations/backup.md",
