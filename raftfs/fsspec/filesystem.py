@@ -717,7 +717,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if parsed.is_binary:
             return file
         file = io.TextIOWrapper(file, **parsed.text_options) if parsed.kind == "r" else TextFile(file, parsed)
-        file.mode = mode
+        file.mode = mode  # type: ignore[misc]
         return file
 
     def _open(
