@@ -45,6 +45,7 @@ def test_both_clients_have_the_same_calls() -> None:
         original = inspect.signature(asynchronous, eval_str=True).parameters
         facade = dict(inspect.signature(call, eval_str=True).parameters)
         if name == "open":
+            facade.pop("buffering")
             facade.pop("newline")
             facade.pop("seekable")
             facade["mode"] = facade["mode"].replace(annotation=original["mode"].annotation)  # it adds "w+b"
