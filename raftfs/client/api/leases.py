@@ -192,6 +192,7 @@ class AsyncLease(HeldLease):
         super().__init__(paths.normalize(name))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
         self._waits_in_outage = waits_in_outage  # False for servers and mounts, which must report the outage
+        self._latency_s = 0.0  # of the last confirmed request; a slow cluster gets fewer repeated ones
         self._exclusive_until_s = 0.0  # no other client gets the lease before this monotonic time, unless it is revoked
         self._renewal_task: asyncio.Task[None] | None = None
         self._owner_pid: int | None = None  # of the process that must release the lease
@@ -251,6 +252,7 @@ class AsyncLease(HeldLease):
 
     def _extend_from(self, sent_s: float) -> None:
         """Count the TTL from before a confirmed request was sent, because the cluster counts it from a later time."""
+        self._latency_s = time.monotonic() - sent_s
         self._exclusive_until_s = max(self._exclusive_until_s, sent_s + self._ttl_s)
         self._expires_s = self._exclusive_until_s - self._ttl_s * _NOTICE_FRACTION
 
@@ -273,6 +275,7 @@ class AsyncLease(HeldLease):
     async def _renew(self) -> None:
         """Return when a renewal is confirmed or the lease is lost. An overdue request continues beside the next one: it
         may only be slow, or it may hang at one of several servers or workers behind the same endpoint."""
+        overdue_s = min(self._ttl_s / _RETRIES_PER_TTL + self._latency_s, self._ttl_s / _RENEWALS_PER_TTL)
         requests: list[asyncio.Task[None]] = []
         decided: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
@@ -280,7 +283,7 @@ class AsyncLease(HeldLease):
                 is_busy = self._calls._transport.renewal_limiter.is_exhausted  # a second request would add to the delay
                 if not is_busy or all(request.done() for request in requests):
                     requests.append(asyncio.create_task(self._request_renewal(decided)))
-                await asyncio.wait([decided], timeout=min(self._ttl_s / _RETRIES_PER_TTL, self._request_timeout_s()))
+                await asyncio.wait([decided], timeout=min(overdue_s, self._request_timeout_s()))
         finally:
             for request in requests:
                 request.cancel()

@@ -1,15 +1,17 @@
 """Checks that the fault of one server costs no client a lease with the default TTL.
 
 The scheduled faults overlap, and are shorter than a TTL, so this check injects its own into the recovered cluster. An
-overloaded machine loses leases too. A loss therefore counts only if the other nodes kept committing writes, and if it
-happens again with the same fault.
+overloaded machine loses leases too. A loss therefore counts only if the other nodes kept committing writes quickly, and
+if it happens again with the same fault.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 import signal
+import statistics
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -27,6 +29,7 @@ from raftfs.fault_injection.nemesis.trial import RECOVERY_S_MAX
 
 _FAULT_S: Final = limits.LEASE_S_DEFAULT + 1
 _COMMIT_GAP_S_MAX: Final = limits.LEASE_S_DEFAULT / 3  # a majority that pauses for longer is not healthy
+_LATENCY_S_MAX: Final = 0.25  # nor is one whose median write takes longer
 _WRITE_PAUSE_S: Final = 0.2
 _WORKER_HEAD_START_S: Final = 2.0
 _TRIES_MAX: Final = 4
@@ -40,6 +43,20 @@ class ServerFault(NamedTuple):
 _FAULTS: Final = tuple(
     ServerFault(action, role) for action in ("freeze", "cut off", "kill") for role in ("follower", "leader", "frontend")
 )
+
+
+class _Commits(NamedTuple):
+    """The writes that succeeded during a fault."""
+
+    longest_gap_s: float
+    median_latency_s: float
+
+    @property
+    def are_healthy(self) -> bool:
+        return self.longest_gap_s <= _COMMIT_GAP_S_MAX and self.median_latency_s <= _LATENCY_S_MAX
+
+    def __str__(self) -> str:
+        return f"commits took {self.median_latency_s:.2f} s, and paused for {self.longest_gap_s:.1f} s"
 
 
 class LeaseAvailabilityCheck:
@@ -70,12 +87,12 @@ class LeaseAvailabilityCheck:
         has_lost = False
         for _ in range(_TRIES_MAX):
             victim = await self._pick_victim(fault)
-            losers, gap_s = await self._hold_leases_during(fault, victim)
+            losers, commits = await self._hold_leases_during(fault, victim)
             result = f"the clients of {' '.join(losers)} lost their leases" if losers else "all leases were kept"
-            self.log.append(f"{fault.action} {fault.role} {victim}: {result}; commits paused for {gap_s:.1f} s")
+            self.log.append(f"{fault.action} {fault.role} {victim}: {result}; {commits}")
             for name in self._servers.names:
                 await self._observer.wait_until_ready(name, RECOVERY_S_MAX)
-            if losers and gap_s > _COMMIT_GAP_S_MAX:
+            if losers and not commits.are_healthy:
                 continue
             self._conclusive_tries += 1
             if not losers:
@@ -93,8 +110,8 @@ class LeaseAvailabilityCheck:
             return leader
         return self._rng.choice([node for node in self._servers.nodes if node != leader])
 
-    async def _hold_leases_during(self, fault: ServerFault, victim: str) -> tuple[list[str], float]:
-        """Return the servers whose clients lost their leases, and the longest time without a commit."""
+    async def _hold_leases_during(self, fault: ServerFault, victim: str) -> tuple[list[str], _Commits]:
+        """Return the servers whose clients lost their leases, and how the other nodes fared."""
         async with AsyncExitStack() as stack:
             stack.enter_context(suppress(LeaseLost))
             leases = {}
@@ -104,25 +121,28 @@ class LeaseAvailabilityCheck:
                 leases[name] = await stack.enter_async_context(holding)
             await asyncio.sleep(self._rng.uniform(0, limits.LEASE_S_DEFAULT / 3))  # any moment between two renewals
             async with self._injected(fault, victim):
-                gap_s = await self._measure_commit_gap_s(victim)
+                commits = await self._measure_commits(victim)
                 losers = [name for name, lease in leases.items() if lease.lost]
-        return losers, gap_s
+        return losers, commits
 
     def _client_that_prefers(self, first: str) -> AsyncClient:
         """Return a client with default settings, and either all frontends or all nodes as its endpoints."""
         names = FRONTENDS if first in FRONTENDS else self._servers.nodes
         return AsyncClient([self._servers.urls[name] for name in (first, *names)], **self._servers.client_options)
 
-    async def _measure_commit_gap_s(self, victim: str) -> float:
+    async def _measure_commits(self, victim: str) -> _Commits:
         """Write to each healthy node separately, so that the result depends on neither failover nor forwarding."""
         times_s = [time.monotonic()]
+        latencies_s: list[float] = []
 
         async def keep_writing(node: str) -> None:
             async with AsyncClient(self._servers.urls[node], direct=False, **self._servers.client_options) as client:
                 while True:
+                    sent_s = time.monotonic()
                     with suppress(RaftfsError):
                         await client.write(f"/leases/{node}", b"", parents=True, timeout=_COMMIT_GAP_S_MAX)
                         times_s.append(time.monotonic())
+                        latencies_s.append(times_s[-1] - sent_s)
                     await asyncio.sleep(_WRITE_PAUSE_S)
 
         with suppress(TimeoutError):
@@ -130,7 +150,8 @@ class LeaseAvailabilityCheck:
                 for node in set(self._servers.nodes) - {victim}:
                     writers.create_task(keep_writing(node))
         times_s.append(time.monotonic())
-        return max(later - earlier for earlier, later in pairwise(times_s))
+        gap_s = max(later - earlier for earlier, later in pairwise(times_s))
+        return _Commits(gap_s, statistics.median(latencies_s or [math.inf]))
 
     @asynccontextmanager
     async def _injected(self, fault: ServerFault, victim: str) -> AsyncIterator[None]:

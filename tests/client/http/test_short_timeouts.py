@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 
 import pytest
 from aiohttp import web
@@ -82,3 +83,33 @@ async def test_timeout_covers_the_uploads_before_a_commit(scripted: ScriptedServ
             commit(), fs.compose("/f", [bytes(3_000_000)], timeout=0.2), return_exceptions=True
         )
     assert [failure.outcome for failure in failures] == ["not_applied"] * 2
+
+
+@pytest.mark.deep
+async def test_slow_server_is_not_abandoned_for_one_that_is_nearly_as_slow() -> None:
+    async def respond(request: web.BaseRequest) -> web.StreamResponse:
+        if request.path == "/readyz":
+            await asyncio.sleep(1.4 if request.host in first.url else 0.9)
+            return web.Response(text="ok\n")
+        await asyncio.sleep(4)
+        return await content(b"x")(request)
+
+    async with (
+        ScriptedServer([respond]) as first,
+        ScriptedServer([respond]) as second,
+        AsyncClient([first.url, second.url]) as fs,
+    ):
+        assert await fs.read("/f", timeout=9) == b"x"
+    assert {seen.target for seen in second.seen} == {"/readyz"}
+
+
+@pytest.mark.deep
+async def test_write_gets_past_two_frozen_servers(scripted: ScriptedServer) -> None:
+    async def respond(request: web.BaseRequest) -> web.StreamResponse:
+        return web.Response(text="ok\n") if request.path == "/readyz" else await entry(201)(request)
+
+    scripted.play(respond)
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        frozen = [f"http://127.0.0.1:{listener.getsockname()[1]}" for listener in (first, second)]
+        async with AsyncClient([*frozen, scripted.url]) as fs:
+            assert (await fs.write("/f", b"x", timeout=9)).revision == 7

@@ -13,8 +13,9 @@ from typing import Final
 
 from raftfs.common.outgoing.liveness import LivenessProber, ProbeResult
 
-_ROUNDS: Final = 8  # within the call's remaining time. Probes start after one round, and are compared after two.
-_ROUND_S_MIN: Final = 0.1  # the probes of equally healthy servers can differ by less
+_ROUNDS: Final = 16  # of probes, within the call's remaining time
+_ROUND_S_MIN: Final = 0.05
+_BETTER_RESULTS_MIN: Final = 3  # in a row. If all servers are slow, it is chance which one responds first.
 
 
 class StallWatch:
@@ -38,7 +39,8 @@ class StallWatch:
         self._round_s = max(left_s / _ROUNDS, _ROUND_S_MIN)
         self._abandon = abandon
         self._moved_s = moved_s
-        self._health: dict[str, ProbeResult] = {}  # the results that have arrived in this round
+        self._awaited: set[str] = set()  # the servers whose probe is in flight
+        self._unmatched: dict[str, list[ProbeResult]] = {}  # others' results that ``server`` has not equaled since
 
     def __enter__(self) -> None:
         self._timer = self._loop.call_later(self._round_s, self._end_round)
@@ -47,16 +49,25 @@ class StallWatch:
         self._timer.cancel()
 
     def _end_round(self) -> None:
-        is_stalled = self._loop.time() - self._moved_s() > self._round_s / 2
-        own = self._health.get(self._server, ProbeResult.SILENT)
-        if is_stalled and any(health > own for health in self._health.values()):
+        if self._loop.time() - self._moved_s() < self._round_s / 2:
+            self._unmatched.clear()
+        elif any(len(results) >= _BETTER_RESULTS_MIN for results in self._unmatched.values()):
             self._abandon()
             return
-        self._health.clear()
+        else:
+            self._send_probes()
         self._timer = self._loop.call_later(self._round_s, self._end_round)
-        if is_stalled:
-            for server in dict.fromkeys([self._server, *self._servers]):
-                self._prober.request_probe(server, self._round_s / 2, self._left_s, partial(self._record, server))
+
+    def _send_probes(self) -> None:
+        for server in {self._server, *self._servers} - self._awaited:
+            self._awaited.add(server)
+            self._prober.request_probe(server, self._round_s / 2, self._left_s, partial(self._record, server))
 
     def _record(self, server: str, probed_s: float, health: ProbeResult) -> None:
-        self._health[server] = min(health, ProbeResult.READY)  # a server that transfers chunks is no healthier
+        self._awaited.remove(server)
+        health = min(health, ProbeResult.READY)  # a server that transfers chunks is no healthier
+        if server == self._server:
+            for results in self._unmatched.values():
+                results[:] = [result for result in results if result > health]
+        elif health > ProbeResult.SILENT:
+            self._unmatched.setdefault(server, []).append(health)
