@@ -56,7 +56,7 @@
   strategy: linear
   gather_facts: false
   become: true
-  any_errors_fatal: true
+  any_errors_fatal: false
   ignore_unreachable: true
   tasks:
     - name: Stop and disable the node

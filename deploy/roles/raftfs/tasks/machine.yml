@@ -22,6 +22,7 @@
     data_dir: "{{ raftfs_data_dir }}"
   register: raftfs_seen
   ignore_unreachable: true
+  any_errors_fatal: false # or the play would end without the advice below
 
 - name: Read the controller's clock again
   ansible.builtin.set_fact:
@@ -32,12 +33,12 @@
   ansible.builtin.assert:
     that: raftfs_dead | length == 0
     fail_msg: >-
-      No changes were made. Cannot connect to {{ raftfs_dead | join(', ') }}. To maintain the other hosts, add
+      No changes were made. Cannot inspect {{ raftfs_dead | join(', ') }}; see above. To maintain the other hosts, add
       --limit '!{{ raftfs_dead | join(',!') }}'. If a member is permanently lost, run replace_node.yml or remove_node.yml.
     quiet: true
   run_once: true
   vars:
-    raftfs_dead: "{{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('raftfs_seen.unreachable', 'defined')
+    raftfs_dead: "{{ ansible_play_hosts_all | map('extract', hostvars) | rejectattr('raftfs_seen.time_s', 'defined')
       | map(attribute='inventory_hostname') | list }}"
 
 - name: Check the operating system, Python and the network
