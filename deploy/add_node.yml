@@ -7,6 +7,8 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
+  vars:
+    raftfs_whole: true
 
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
@@ -15,7 +17,6 @@
 
 - name: Find the new nodes
   hosts: raftfs_nodes
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -41,6 +42,3 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
-
-- name: Check that all changes are in effect
-  ansible.builtin.import_playbook: plays/postponed.yml

@@ -20,7 +20,6 @@
 
 - name: Switch over to the other site
   hosts: raftfs_now_changing
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

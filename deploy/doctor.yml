@@ -12,7 +12,6 @@
 
 - name: Check the hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -25,7 +24,6 @@
 
 - name: Check the cluster from a reachable member
   hosts: raftfs_now_answering
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -37,7 +35,6 @@
 
 - name: Check the backups
   hosts: raftfs_backups:!raftfs_now_silent
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -49,7 +46,6 @@
 
 - name: Check replication
   hosts: raftfs_replicators:!raftfs_now_silent
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -61,7 +57,6 @@
 
 - name: Report problems
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
-  strategy: linear
   gather_facts: false
   any_errors_fatal: false
   tasks:

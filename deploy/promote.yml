@@ -15,7 +15,6 @@
 
 - name: Find a reachable member
   hosts: raftfs_nodes
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -36,7 +35,6 @@
 
 - name: Promote the standby cluster
   hosts: "{{ groups['raftfs_now_answering'] | default([]) | first | default('raftfs_now_answering') }}"
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

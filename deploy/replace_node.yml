@@ -6,6 +6,8 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
+  vars:
+    raftfs_whole: true
 
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
@@ -14,7 +16,6 @@
 
 - name: Find the node to replace
   hosts: raftfs_nodes
-  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -38,6 +39,3 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
-
-- name: Check that all changes are in effect
-  ansible.builtin.import_playbook: plays/postponed.yml

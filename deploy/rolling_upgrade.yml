@@ -17,7 +17,6 @@
 
 - name: Check that the cluster is ready for an upgrade
   hosts: raftfs_nodes
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -37,6 +36,3 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
-
-- name: Check that all changes are in effect
-  ansible.builtin.import_playbook: plays/postponed.yml

@@ -1,8 +1,7 @@
 ---
 # Installs and configures everything, but starts and restarts no server.
 - name: Set up certificates
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
-  strategy: linear
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -14,7 +13,6 @@
 
 - name: Install raftfs on all hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -26,19 +24,14 @@
 
 - name: Configure the nodes
   hosts: raftfs_nodes:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
-  tasks:
-    - name: Configure the node
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: configure
+  roles:
+    - role: raftfs
 
 - name: Configure the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -47,7 +40,6 @@
 
 - name: Configure the S3 gateways
   hosts: raftfs_s3:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -61,7 +53,6 @@
 
 - name: Configure the WebDAV gateways
   hosts: raftfs_webdav:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -75,7 +66,6 @@
 
 - name: Configure the mounts
   hosts: raftfs_clients:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -89,7 +79,6 @@
 
 - name: Configure backups
   hosts: raftfs_backups:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -101,7 +90,6 @@
 
 - name: Configure the replicators
   hosts: raftfs_replicators:!raftfs_now_leaving
-  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

@@ -1,8 +1,7 @@
 ---
 # Puts one host into the group raftfs_now_changing: the first replicator that --limit leaves.
 - name: Select a replicator host
-  hosts: raftfs_nodes:raftfs_replicators
-  strategy: linear
+  hosts: all
   gather_facts: false
   any_errors_fatal: true
   vars:

@@ -16,7 +16,6 @@
     group: root
     mode: "0600"
   loop: "{{ raftfs_other_files | list }}"
-  register: raftfs_other_written
   no_log: true
   diff: false
 

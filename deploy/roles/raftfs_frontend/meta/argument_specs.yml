@@ -13,7 +13,8 @@ argument_specs:
         description: Port that the frontend listens on.
       raftfs_frontend_listen:
         type: str
-        description: Address that the frontend listens on. By default, raftfs_listen applies.
+        default: "{{ raftfs_address }}"
+        description: Address that the frontend listens on.
       raftfs_frontend_public_url:
         type: str
         default: ""

@@ -1,3 +1,0 @@
----
-- name: Run backup.yml
-  ansible.builtin.import_playbook: ../backup.yml

@@ -1,3 +1,0 @@
----
-- name: Run doctor.yml
-  ansible.builtin.import_playbook: ../doctor.yml

@@ -1,3 +1,0 @@
----
-- name: Run promote.yml
-  ansible.builtin.import_playbook: ../promote.yml

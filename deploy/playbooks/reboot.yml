@@ -1,3 +1,0 @@
----
-- name: Run reboot.yml
-  ansible.builtin.import_playbook: ../reboot.yml

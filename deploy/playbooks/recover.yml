@@ -1,3 +1,0 @@
----
-- name: Run recover.yml
-  ansible.builtin.import_playbook: ../recover.yml

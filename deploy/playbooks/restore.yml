@@ -1,3 +1,0 @@
----
-- name: Run restore.yml
-  ansible.builtin.import_playbook: ../restore.yml

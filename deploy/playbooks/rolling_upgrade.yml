@@ -1,3 +1,0 @@
----
-- name: Run rolling_upgrade.yml
-  ansible.builtin.import_playbook: ../rolling_upgrade.yml

@@ -1,3 +1,0 @@
----
-- name: Run site.yml
-  ansible.builtin.import_playbook: ../site.yml
