@@ -32,6 +32,7 @@ PAGES = (
     "docs/how-to/cli.md",
     "docs/how-to/sync.md",
     "docs/how-to/python.md",
+    "docs/how-to/hosts.md",
     "docs/how-to/http-api.md",
     "docs/reference/http.md",
     "docs/how-to/data-protection.md",
@@ -43,7 +44,6 @@ PAGES = (
     "docs/how-to/sharing.md",
     "docs/how-to/users.md",
     "docs/how-to/leases.md",
-    "docs/how-to/hosts.md",
     "docs/operations/certificates.md",
     "docs/operations/security.md",
     "docs/operations/backup.md",
@@ -55,9 +55,9 @@ PAGES = (
 
 MAIN_PAGES = (
     "README.md",
+    "docs/reference/http.md",  # before the pages that leave a cluster running on its port
     "docs/getting-started/tutorial.md",
     "docs/how-to/python.md",
-    "docs/reference/http.md",
 )
 """The pages that CI has time for."""
 
