@@ -241,7 +241,10 @@ class ClassQueue:
             self._to_shed.extend(_queued_before(self.owners[owner], queued_before_s))
 
     def _continue_shedding(self) -> None:
-        for _ in range(min(len(self._to_shed), _SHED_PER_CHECK_MAX)):
+        count = len(self._to_shed)
+        if not self._is_cheap:  # small requests can arrive faster than this limit would reject them
+            count = min(count, _SHED_PER_CHECK_MAX)
+        for _ in range(count):
             ticket = self._to_shed.popleft()
             if ticket.on_decided is not None and ticket.issuer is self:
                 self._decide(ticket, admit=False)
