@@ -7,8 +7,6 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
-  vars:
-    raftfs_whole: true
 
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
@@ -17,6 +15,7 @@
 
 - name: Find the new nodes
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -42,3 +41,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

@@ -12,8 +12,10 @@
 
 - name: Back up the cluster
   hosts: raftfs_backups
+  strategy: linear
   gather_facts: false
   become: true
+  any_errors_fatal: false
   tasks:
     - name: Create a backup, verify it and prune old backups
       ansible.builtin.import_role:

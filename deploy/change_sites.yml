@@ -20,6 +20,7 @@
 
 - name: Switch over to the other site
   hosts: raftfs_now_changing
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

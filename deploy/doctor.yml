@@ -12,6 +12,7 @@
 
 - name: Check the hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -24,6 +25,7 @@
 
 - name: Check the cluster from a reachable member
   hosts: raftfs_now_answering
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -35,6 +37,7 @@
 
 - name: Check the backups
   hosts: raftfs_backups:!raftfs_now_silent
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -46,6 +49,7 @@
 
 - name: Check replication
   hosts: raftfs_replicators:!raftfs_now_silent
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -57,6 +61,7 @@
 
 - name: Report problems
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
+  strategy: linear
   gather_facts: false
   any_errors_fatal: false
   tasks:

@@ -6,8 +6,6 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
-  vars:
-    raftfs_whole: true
 
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
@@ -19,6 +17,7 @@
 
 - name: Move members to their new addresses, one at a time
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -35,3 +34,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

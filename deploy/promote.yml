@@ -15,6 +15,7 @@
 
 - name: Find a reachable member
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -35,6 +36,7 @@
 
 - name: Promote the standby cluster
   hosts: "{{ groups['raftfs_now_answering'] | default([]) | first | default('raftfs_now_answering') }}"
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

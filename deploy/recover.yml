@@ -3,7 +3,7 @@
 # THIS CAN LOSE ACKNOWLEDGED WRITES; see docs/operations/recovery.md for what to try first. The reachable hosts in
 # raftfs_nodes count as survivors; keep the lost ones in the inventory.
 #
-# The first run only checks. It stops, inspects and restarts each survivor, and changes nothing:
+# The first run only checks. It stops each survivor, verifies all its data and restarts it unchanged:
 #
 #   ansible-playbook -i inventories/example-3 recover.yml
 #
@@ -19,6 +19,7 @@
 
 - name: Find the surviving members
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false
@@ -31,6 +32,7 @@
 
 - name: Inspect the surviving members
   hosts: raftfs_now_survivor
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -42,6 +44,7 @@
 
 - name: Recover the cluster from the selected survivor
   hosts: raftfs_now_survivor
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

@@ -14,6 +14,7 @@
 
 - name: Rehearse a switchover
   hosts: raftfs_now_changing
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

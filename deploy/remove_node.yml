@@ -7,12 +7,10 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
-  vars:
-    raftfs_whole: true
 
 - name: Find the nodes to remove
-  hosts: localhost
-  connection: local
+  hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -40,6 +38,7 @@
 
 - name: Remove the members from the cluster
   hosts: raftfs_nodes:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -54,8 +53,10 @@
 
 - name: Stop the removed nodes that are reachable
   hosts: raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
+  any_errors_fatal: false
   ignore_unreachable: true
   tasks:
     - name: Stop and disable the node
@@ -72,3 +73,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

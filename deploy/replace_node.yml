@@ -6,8 +6,6 @@
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml
-  vars:
-    raftfs_whole: true
 
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
@@ -16,6 +14,7 @@
 
 - name: Find the node to replace
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -39,3 +38,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

@@ -24,8 +24,9 @@
   ansible.builtin.import_playbook: plays/inventory.yml
 
 - name: Find the host that has the backups
-  hosts: localhost
-  connection: local
+  hosts: raftfs_nodes[0]
+  any_errors_fatal: true
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Require a host to restore from
@@ -36,6 +37,7 @@
 
 - name: Restore a backup
   hosts: "{{ raftfs_restore_on | default('raftfs_backups[0]') }}"
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

@@ -17,6 +17,7 @@
 
 - name: Check that the cluster is ready for an upgrade
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -36,3 +37,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

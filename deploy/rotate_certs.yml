@@ -1,11 +1,10 @@
 ---
-# Issue new certificates for all servers and clients, without an outage: the processes restart with them one after the other,
-# the leader last.
+# Issue new certificates for all servers and clients. They load them without a restart.
 #
 #   ansible-playbook -i inventories/example-3 rotate_certs.yml
 #
 # To replace the CA as well: first all machines trust both CAs, then they get certificates of the new one, and then they stop
-# trusting the old one. After an interruption, the same command continues where it stopped.
+# trusting the old one. Each step is a rolling restart. After an interruption, the same command continues where it stopped.
 #
 #   ansible-playbook -i inventories/example-3 rotate_certs.yml -e raftfs_tls_new_ca=true
 
@@ -17,25 +16,25 @@
 - name: Run preflight checks
   ansible.builtin.import_playbook: plays/preflight.yml
   vars:
-    raftfs_expects: site
+    raftfs_expects: rotate
 
 - name: Create a new CA and trust it alongside the current one
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: trust
-    raftfs_round: 1
   when: raftfs_tls_new_ca | default(false) | bool
 
 - name: Reissue the certificates
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: issue
-    raftfs_round: 2
     raftfs_tls_renew: "{{ not raftfs_tls_new_ca | default(false) | bool }}"
 
 - name: Retire the old CA
   ansible.builtin.import_playbook: plays/ca.yml
   vars:
     raftfs_tls_step: drop
-    raftfs_round: 3
   when: raftfs_tls_new_ca | default(false) | bool
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

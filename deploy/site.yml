@@ -15,48 +15,14 @@
 - name: Configure all hosts
   ansible.builtin.import_playbook: plays/configure.yml
 
-- name: Start the cluster if it is new or unavailable
-  hosts: raftfs_nodes
-  gather_facts: false
-  become: true
-  any_errors_fatal: true
-  tasks:
-    - name: Start all members at once
-      when: not raftfs_status.quorum | default(false) and not ansible_check_mode
-      block:
-        - name: Compute the checksum of the node configuration
-          ansible.builtin.import_role:
-            name: raftfs
-            tasks_from: wanted
-          vars:
-            raftfs_service: node
-            raftfs_taken_in: "{{ raftfs_node_taken_in }}"
-
-        - name: Start the node
-          ansible.builtin.include_role:
-            name: raftfs
-            tasks_from: start
-          when: not raftfs_is_running
-
 - name: Apply configuration changes with a rolling restart
   ansible.builtin.import_playbook: plays/roll.yml
   vars:
     raftfs_sets_witness: true
 
-- name: Grant permissions to the services that use the cluster
-  hosts: raftfs_nodes
-  gather_facts: false
-  become: true
-  any_errors_fatal: true
-  tasks:
-    - name: Register tokens and certificates
-      ansible.builtin.include_role:
-        name: raftfs
-        tasks_from: let_in
-      when: not raftfs_insecure | default(false) | bool
-
 - name: Set up buckets, keys and settings
   hosts: raftfs_nodes
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -69,3 +35,6 @@
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml
+
+- name: Check that all changes are in effect
+  ansible.builtin.import_playbook: plays/postponed.yml

@@ -83,7 +83,7 @@ _LISTENS_ON_LOOPBACK: Final = ProblemTemplate(
     "warning",
     "listen",
     "set client_listen and peer_listen in its configuration, for example to 0.0.0.0 with the same ports, and restart "
-    "it; or advertise an IP address",
+    "it; site.yml does that",
 )
 _WRONG_NODE: Final = ProblemTemplate(
     "critical", "member", "correct the addresses: each member's url must point to that member's own node"
@@ -262,8 +262,8 @@ _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
 _CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
     "certificate",
-    "replace the certificate file, which the node reloads automatically; if systemd passes it as a credential "
-    "(as the playbooks configure it), run site.yml or restart the nodes one at a time",
+    "run site.yml, or replace the certificate file, which the node reloads automatically; if systemd passes it as a "
+    "credential, restart the nodes one at a time",
 )
 
 

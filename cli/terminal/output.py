@@ -295,7 +295,7 @@ _HINTS = {
     "unauthorized": "run `raftfs login`, or pass an access token with --token or RAFTFS_TOKEN",
     "no_binding": "ask an administrator to run `raftfs binding rejections`, then `raftfs binding create`",
     "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
-    "certificate_expired": "renew that certificate, or correct the clock",
+    "certificate_expired": "renew that certificate, for example with the playbook site.yml, or correct the clock",
     "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
     "put is_a_directory": "use -r to copy directories",
     "get is_a_directory": "use -r to copy directories",

@@ -6,11 +6,11 @@ Inventories and answers of ``raftfs cluster status --json`` come in; plain lists
 from __future__ import annotations
 
 import difflib
+import hashlib
 import ipaddress
 import json
 import math
 import re
-import time
 import tomllib
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -25,6 +25,13 @@ FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--without", "--timeout", "--no-
 PROVIDER_FILES = ("ca", "keys_file")
 NOT_FOUND = 3
 """The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""
+_SERVICE_GRANTS = {
+    "raftfs_backups": ("backup-{}", ["reader:/"]),
+    "raftfs_replicators": ("replicator-{}", ["admin:/"]),  # makes its site a standby
+    "raftfs_s3": ("s3-{}", ["admin:/"]),  # reads the secrets of S3 keys
+    "raftfs_webdav": ("webdav-{}", ["reader:/"]),  # reads all locks
+    "raftfs_prometheus": ("prometheus", []),
+}
 _STATES = {"writable": "accepts writes", "read-only": "is read-only", "silent": "is unavailable"}
 
 
@@ -64,9 +71,63 @@ def targets(found: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     return [{"host": one["address"], "port": one[port]} for one in found for port in ("peer_port", "client_port")]
 
 
-def not_running(found: Iterable[Mapping[str, Any]], refused: Sequence[str]) -> list[Mapping[str, Any]]:
-    """Return the members whose client port is among the addresses at which ``raftfs_look`` found no server."""
-    return [one for one in found if f"{one['address']}:{one['client_port']}" in refused]
+def host_problems(seen: Mapping[str, Any], host: str, python: str, sources: Iterable[str]) -> list[str]:
+    """Return the reasons why raftfs cannot be installed on a host. ``seen``: what ``raftfs_look`` found there."""
+    problems = []
+    if not seen["is_debian"] or not seen["has_systemd"]:
+        problems.append(f"{host} must run Debian or Ubuntu, with systemd. It runs {seen['system']}.")
+    if not seen["python"]:
+        problems.append(f"{python} was not found on {host}. Install it, or set raftfs_python.")
+    elif tuple(map(int, seen["python"].split("."))) < (3, 11):
+        problems.append(f"{python} on {host} is Python {seen['python']}. Set raftfs_python to Python 3.11 or later.")
+    if invalid := [name for name in no_networks(sources) if not seen["resolved"][name]]:
+        problems.append(
+            f"raftfs_client_sources contains invalid entries: {', '.join(invalid)}. Use IP addresses, networks, "
+            f"ranges (first-last), or host names that {host} can resolve."
+        )
+    return problems
+
+
+def network_problems(found: Sequence[Mapping[str, Any]], host: str, seen_by_host: Mapping[str, Any]) -> list[str]:
+    """Return the reasons why a host cannot use the members. ``seen_by_host``: what ``raftfs_look`` found on each host
+    of this run. Members that --limit excludes may be down, as long as a majority remains."""
+    seen = seen_by_host[host]
+    problems = []
+    down = []
+    available = 0
+    for member in found:
+        addresses = [f"{member['address']}:{member[port]}" for port in ("client_port", "peer_port")]
+        if member["host"] in seen_by_host:
+            available += bool(seen_by_host[member["host"]]["identity"])
+            silent = [address for address in addresses if address in seen["silent"]]
+            problems += [f"{host} cannot reach {address}: {seen['silent'][address]}." for address in silent]
+        elif addresses[0] in seen["closed"]:
+            down.append(member["host"])
+        else:
+            available += 1
+    if down and 2 * available <= len(found):  # nodes would wait for ever
+        problems.append(
+            f"--limit excludes {', '.join(down)}, where no node is running. A new cluster needs all members to start, "
+            "and an existing cluster needs a majority. Run this playbook without --limit, or run recover.yml if the "
+            "majority is lost."
+        )
+    return problems
+
+
+def file_sha256(path: str, base: str) -> str:
+    """Return the digest of a file on the controller, or "" if there is none. ``base`` completes a relative path."""
+    file = Path(base, Path(path).expanduser())
+    return hashlib.sha256(file.read_bytes()).hexdigest() if file.is_file() else ""
+
+
+def service_grants(hosts: Sequence[str], groups: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+    """Return the permissions of the services on these hosts, by the name of each one's credential."""
+    return {
+        name.format(host): grants
+        for group, (name, grants) in _SERVICE_GRANTS.items()
+        for host in groups.get(group, [])
+        if host in hosts
+    }
 
 
 def stopped(service: tuple[str, str], host: str) -> str:
@@ -148,11 +209,9 @@ def inventory_problems(found: list[dict[str, Any]], even_allowed: bool = False) 
     return problems
 
 
-def unknown_variables(names: Iterable[str], deploy: str) -> list[str]:
-    """Return a text for each variable of a host that looks like one of the playbooks, but is used by none of them.
-
-    ``deploy``: the folder of the playbooks."""
-    known, problems = _mentioned(deploy), []
+def unknown_variables(names: Iterable[str]) -> list[str]:
+    """Return a text for each variable of a host that looks like one of the playbooks, but is used by none of them."""
+    known, problems = _mentioned(), []
     for name in sorted(set(names) - known):
         plain = name.lower().replace("-", "_")
         alike = difflib.get_close_matches(plain, known, 1, 0.8 if plain.startswith("raftfs_") else 0.9)
@@ -163,9 +222,10 @@ def unknown_variables(names: Iterable[str], deploy: str) -> list[str]:
 
 
 @cache
-def _mentioned(deploy: str) -> set[str]:
+def _mentioned() -> set[str]:
     """Return the names of all variables in the playbooks and roles, also of those that they set themselves."""
-    texts = [path.read_text() for path in Path(deploy).glob("*.yml")]
+    deploy = Path(__file__).resolve().parents[1]
+    texts = [path.read_text() for path in deploy.glob("*.yml")]
     texts += [path.read_text() for folder in ("plays", "roles") for path in Path(deploy, folder).rglob("*.yml")]
     return {name for text in texts for name in re.findall(r"\braftfs_\w+", text)}
 
@@ -224,21 +284,6 @@ def moved(found: Iterable[Mapping[str, Any]], status: Mapping[str, Any]) -> list
     """Return the ids of the members that have another address in the inventory than in the cluster."""
     known = {member["id"]: (member["peer"], member["url"]) for member in status.get("members", [])}
     return [one["id"] for one in found if one["id"] in known and known[one["id"]] != (one["peer"], one["url"])]
-
-
-def certificate_is_due(
-    shown: Sequence[Mapping[str, Any]], folder: str, name: str, names: Iterable[str], days_left_min: float
-) -> bool:
-    """Return True if ``name`` needs a new certificate: it has none, or one of another CA, or one that lacks a name or
-    ends soon. ``shown``: what ``raftfs certs show --json`` said of the files in the CA's folder."""
-    cas = {each["subject"] for each in shown if each["file"] == f"{folder}/ca.crt"}
-    own = next((each for each in shown if each["file"] == f"{folder}/{name}.crt"), None)
-    return (
-        own is None
-        or own["issuer"] not in cas
-        or not {name, *names} <= set(own["names"])
-        or own["not_after_ms"] / 1000 < time.time() + 86_400 * days_left_min
-    )
 
 
 def mount_serves(process: Sequence[str], wanted: Sequence[str], release: str) -> bool:
@@ -422,14 +467,17 @@ class FilterModule:
     def filters(self) -> dict[str, Callable[..., Any]]:
         return {
             "raftfs_apply_problems": apply_problems,
-            "raftfs_certificate_is_due": certificate_is_due,
+            "raftfs_file_sha256": file_sha256,
+            "raftfs_host_problems": host_problems,
+            "raftfs_join_address": join_address,
+            "raftfs_service_grants": service_grants,
             "raftfs_scrape_targets": scrape_targets,
             "raftfs_host_name": host_name,
             "raftfs_ids": ids,
             "raftfs_inventory_problems": inventory_problems,
             "raftfs_members": members,
             "raftfs_no_networks": no_networks,
-            "raftfs_not_running": not_running,
+            "raftfs_network_problems": network_problems,
             "raftfs_fixed_problems": fixed_problems,
             "raftfs_membership_problems": membership_problems,
             "raftfs_stopped": stopped,

@@ -3,12 +3,18 @@ touches anything, in one go."""
 
 from __future__ import annotations
 
+import hashlib
+import ipaddress
 import json
 import os
 import platform
+import re
 import shutil
 import socket
+import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -33,6 +39,28 @@ options:
         description: TCP port.
         type: int
         required: true
+  address:
+    description: The name or IP address at which others reach this machine.
+    type: str
+    required: true
+  port:
+    description: A port on which to try whether the machine reaches itself at that address.
+    type: int
+    required: true
+  names:
+    description: Host names to resolve.
+    type: list
+    elements: str
+    required: true
+  packages:
+    description: The Debian packages that are needed.
+    type: list
+    elements: str
+    required: true
+  tls_dir:
+    description: The directory of the certificates and tokens.
+    type: path
+    required: true
   timeout_s:
     description: How long to wait for each address, in seconds.
     type: float
@@ -65,28 +93,38 @@ author:
   - raftfs
 """
 
-EXAMPLES = r"""
-- name: See whether the peers answer, and what is here
-  raftfs_look:
-    root: /opt/raftfs
-    release: 0.4.1
-    wheel: 5f0c1b0e
-    python: /usr/bin/python3
-    config: /etc/raftfs/node.toml
-    data_dir: /var/lib/raftfs
-    addresses:
-      - host: 192.0.2.12
-        port: 7411
-"""
-
 RETURN = r"""
 silent:
-  description: For each address that does not answer, what happened.
+  description: The error for each address that does not respond.
+  type: dict
+  returned: always
+closed:
+  description: Those addresses, and the ones at which nothing listens.
   type: list
   elements: str
   returned: always
-refused:
-  description: The addresses at which nothing listens.
+resolved:
+  description: The IP addresses of each name.
+  type: dict
+  returned: always
+listen:
+  description: The given address if others can reach a server that listens on it, and otherwise a wildcard address.
+  type: str
+  returned: always
+reaches_itself:
+  description: Whether the machine can connect to its own address, which some NAT gateways do not allow.
+  type: bool
+  returned: always
+has_packages:
+  description: Whether all packages are installed.
+  type: bool
+  returned: always
+credentials:
+  description: The text of each certificate and the SHA-256 digest of each token, by file name.
+  type: dict
+  returned: always
+provider_files:
+  description: The names of the installed files of identity providers.
   type: list
   elements: str
   returned: always
@@ -107,15 +145,15 @@ has_systemd:
   type: bool
   returned: always
 python:
-  description: Version of the Python that runs this.
+  description: Version of the Python of the virtual environments; empty if it does not run.
   type: str
   returned: always
-has_python:
-  description: Whether the Python of the virtual environments is there.
-  type: bool
-  returned: always
 release:
-  description: Folder of the release in use; empty if there is none.
+  description: Folder of the release in use; empty if there is none, or if it does not run.
+  type: str
+  returned: always
+wheel:
+  description: SHA-256 of the wheel of the release in use, even if it does not run; empty if there is none.
   type: str
   returned: always
 folder:
@@ -123,7 +161,7 @@ folder:
   type: str
   returned: always
 is_made:
-  description: Whether that release is there, and whole.
+  description: Whether that release is there, and runs with the given Python.
   type: bool
   returned: always
 identity:
@@ -146,6 +184,8 @@ disk_bytes:
 """
 
 _REFUSED = "refused"
+_PROBES_MAX = 32
+_TOML_AS_JSON = "import json, sys, tomllib; print(json.dumps(tomllib.load(open(sys.argv[1], 'rb'))))"
 
 
 def main() -> None:
@@ -157,6 +197,11 @@ def main() -> None:
                 "required": True,
                 "options": {"host": {"type": "str", "required": True}, "port": {"type": "int", "required": True}},
             },
+            "address": {"type": "str", "required": True},
+            "port": {"type": "int", "required": True},
+            "names": {"type": "list", "elements": "str", "required": True},
+            "packages": {"type": "list", "elements": "str", "required": True},
+            "tls_dir": {"type": "path", "required": True},
             "timeout_s": {"type": "float", "default": 5.0},
             "root": {"type": "path", "required": True},
             "release": {"type": "str", "required": True},
@@ -169,24 +214,25 @@ def main() -> None:
     )
     given = module.params
     now = time.time()
-    found = {
-        f"{one['host']}:{one['port']}": _trouble(one["host"], one["port"], given["timeout_s"])
-        for one in given["addresses"]
-    }
-    current = os.path.join(given["root"], "current")
-    configured = _configured(given["config"])
-    folder, is_made = _release(os.path.join(given["root"], "releases"), given["release"], given["wheel"])
+    python = _output(given["python"], "-c", "import sys; print(*sys.version_info[:3], sep='.')")
+    configured = _configured(module)
+    listen = listen_address(given["address"])
+    own_trouble = None if listen == given["address"] else _trouble(given["address"], given["port"], given["timeout_s"])
+    packages = _output("dpkg-query", "--show", "--showformat", "${db:Status-Status} ", *given["packages"])
+    etc = Path(given["config"]).parent
     module.exit_json(
         changed=False,
         time_s=now,
-        silent=[f"{address}: {trouble}" for address, trouble in found.items() if trouble not in (None, _REFUSED)],
-        refused=[address for address, trouble in found.items() if trouble == _REFUSED],
+        **_probe(given["addresses"], given["timeout_s"]),
+        resolved={name: _resolve(name) for name in given["names"]},
+        listen=listen,
+        reaches_itself=own_trouble in (None, _REFUSED),
         has_systemd=os.path.isdir("/run/systemd/system"),
-        python=platform.python_version(),
-        release=os.readlink(current) if os.path.islink(current) else "",
-        has_python=os.access(given["python"], os.X_OK),
-        folder=folder,
-        is_made=is_made,
+        has_packages=not given["packages"] or set(packages.split()) == {"installed"},
+        python=python,
+        **find_release(Path(given["root"]), given["release"], given["wheel"], given["python"]),
+        credentials=read_credentials(Path(given["tls_dir"])),
+        provider_files=[path.name for kind in ("secret", "ca", "keys_file") for path in etc.glob(f"provider-*.{kind}")],
         configured=configured,
         identity=json.loads(_text(os.path.join(configured.get("data_dir", given["data_dir"]), "node.json")) or "{}"),
         data=sorted(os.listdir(given["data_dir"])) if os.path.isdir(given["data_dir"]) else [],
@@ -201,28 +247,107 @@ def _disk_bytes(path: str) -> int:
     return shutil.disk_usage(path).total
 
 
-def _release(releases: str, version: str, wheel: str) -> tuple[str, bool]:
-    """The name of a release's folder, and whether it is there. The first wheel of a version has the version's name."""
+def find_release(root: Path, version: str, wheel: str, python: str) -> dict[str, object]:
+    """Describe the active release and the wanted one. A complete folder is never reused for another build, even if it
+    no longer runs: a process that started before an upgrade of Python may still be using it."""
+    current = root / "current"
+    active = os.readlink(current) if current.is_symlink() and _runs(current) else ""
+    found = {"release": active, "wheel": _text(current / "wheel.sha256").strip()}
+    wheels = {path.parent: _text(path).strip() for path in sorted(root.glob("releases/*/wheel.sha256"))}
+    for folder in sorted(wheels, key=lambda folder: str(folder) != active):
+        is_wanted = wheels[folder] == wheel and os.path.realpath(folder / "bin/python") == os.path.realpath(python)
+        if is_wanted and (str(folder) == active or _runs(folder)):
+            return {**found, "folder": folder.name, "is_made": True}
+    taken = {folder.name for folder in wheels} | {os.path.basename(active)}
     own = f"{version}-{wheel[:8]}"
-    marks = {name: _text(os.path.join(releases, name, "wheel.sha256")).strip() for name in (own, version)}
-    for name, mark in marks.items():
-        if mark == wheel:
-            return name, True
-    return (own if marks[version] else version), False
+    names = [version, own, *(f"{own}-{number + 2}" for number in range(len(taken)))]
+    return {**found, "folder": next(name for name in names if name not in taken), "is_made": False}
 
 
-def _configured(path: str) -> dict[str, object]:
+def _runs(release: Path) -> bool:
+    # The command imports most libraries only when it needs them.
+    for record in release.glob("lib/*/site-packages/*.dist-info/RECORD"):
+        packages = str(record.parent.parent)
+        modules = re.findall(r"^([^,\n]+\.(?:py|so)),", _text(record), re.MULTILINE)
+        if not all(os.path.exists(f"{packages}/{name}") for name in modules):
+            return False
+    return bool(_output(str(release / "bin/raftfs"), "--version"))
+
+
+def read_credentials(directory: Path) -> dict[str, str]:
+    found = {}
+    for path in directory.glob("*.crt"):  # a file from another CA may also contain the key
+        blocks = re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", _text(path))
+        found[path.name] = "\n".join(blocks)
+    for path in directory.glob("*.token"):
+        found[path.name] = hashlib.sha256(_text(path).strip().encode()).hexdigest()
+    return found
+
+
+def listen_address(address: str) -> str:
+    """Debian resolves a machine's own name to 127.0.1.1, and behind NAT no interface has the address."""
+    resolved = _resolve(address)
+    if resolved and all(_is_external_interface(one) for one in resolved):
+        return address
+    return "::" if resolved and all(":" in one for one in resolved) else "0.0.0.0"
+
+
+def _is_external_interface(address: str) -> bool:
     try:
-        import tomllib
-    except ImportError:  # a Python that is too old for raftfs
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return not ipaddress.ip_address(address).is_loopback
+
+
+def _resolve(name: str) -> list[str]:
+    try:
+        return sorted({address[0] for *_, address in socket.getaddrinfo(name, None)})
+    except (OSError, UnicodeError):
+        return []
+
+
+def _probe(addresses: list[dict], timeout_s: float) -> dict[str, object]:
+    with ThreadPoolExecutor(_PROBES_MAX) as pool:
+        probes = {
+            f"{one['host']}:{one['port']}": pool.submit(_trouble, one["host"], one["port"], timeout_s)
+            for one in addresses
+        }
+    closed = {address: probe.result() for address, probe in probes.items() if probe.result()}
+    silent = {address: trouble for address, trouble in closed.items() if trouble != _REFUSED}
+    return {"silent": silent, "closed": list(closed)}
+
+
+def _configured(module: AnsibleModule) -> dict[str, object]:
+    """Ansible's own Python may be too old to read TOML."""
+    path = module.params["config"]
+    python = module.params["python"]
+    if not os.path.exists(path):
         return {}
-    found = tomllib.loads(_text(path))
-    return {key: found[key] for key in ("id", "cluster_id", "data_dir", "insecure") if key in found}
+    text = _output(python, "-c", _TOML_AS_JSON, path)
+    if not text:
+        if _output(python, "-c", "import tomllib; print('found')"):
+            module.fail_json(msg=f"{path} is not valid TOML. Correct or delete it, and run the playbook again.")
+        return {}  # the preflight rejects this Python
+    config = json.loads(text)
+    found = {key: config[key] for key in ("id", "cluster_id", "data_dir", "insecure") if key in config}
+    found["root_tokens"] = config.get("auth", {}).get("root_tokens", [])
+    found["urls"] = [member["url"] for member in config.get("members", []) if member["id"] == config.get("id")]
+    return found
 
 
-def _text(path: str) -> str:
+def _output(*command: str) -> str:
+    """Return the output of a command, or "" if it fails."""
     try:
-        with open(path) as file:
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
+    except (OSError, subprocess.CalledProcessError):
+        return ""
+
+
+def _text(path: str | Path) -> str:
+    try:
+        with open(path, errors="replace") as file:
             return file.read()
     except FileNotFoundError:
         return ""

@@ -6,6 +6,7 @@ from __future__ import annotations
 import difflib
 import fcntl
 import os
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -57,6 +58,7 @@ GROUPS = (
     "raftfs_prometheus",
 )
 ALIKE = 0.8
+TOKEN = re.compile(r"raftfs_[A-Za-z0-9_-]{43}")
 
 _kept: dict[str, int] = {}
 """Locked files that make other runs with the same inventory wait, until this process ends."""
@@ -76,6 +78,11 @@ class LookupModule(LookupBase):
                 self._read(file)
         if problems := group_problems(variables["groups"], sources):
             raise AnsibleError("\n".join(problems))
+        if any(TOKEN.fullmatch(host) for host in variables["groups"]["all"]):
+            Display().warning(
+                "Ansible has read a raftfs token as a host name, so a play for all hosts would reveal it. Rename the "
+                "inventory's directory pki to .pki, which Ansible ignores and the playbooks find."
+            )
         if given.get("subset") and self.get_option("whole"):
             raise AnsibleError("This playbook operates on the whole cluster. Run it without --limit.")
         looks_only = any(given.get(word) for word in ("check", "listhosts", "listtasks", "listtags"))

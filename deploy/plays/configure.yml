@@ -1,7 +1,8 @@
 ---
 # Installs and configures everything, but starts and restarts no server.
 - name: Set up certificates
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -13,6 +14,7 @@
 
 - name: Install raftfs on all hosts
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -24,14 +26,19 @@
 
 - name: Configure the nodes
   hosts: raftfs_nodes:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
-  roles:
-    - role: raftfs
+  tasks:
+    - name: Configure the node
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: configure
 
 - name: Configure the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -40,6 +47,7 @@
 
 - name: Configure the S3 gateways
   hosts: raftfs_s3:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -53,6 +61,7 @@
 
 - name: Configure the WebDAV gateways
   hosts: raftfs_webdav:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -66,6 +75,7 @@
 
 - name: Configure the mounts
   hosts: raftfs_clients:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -79,6 +89,7 @@
 
 - name: Configure backups
   hosts: raftfs_backups:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -90,6 +101,7 @@
 
 - name: Configure the replicators
   hosts: raftfs_replicators:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

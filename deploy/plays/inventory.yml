@@ -4,6 +4,7 @@
 # at the same time as another one. raftfs_whole: true for playbooks that do not allow --limit.
 - name: Validate the inventory
   hosts: "{{ lookup('raftfs_hosts', alone=raftfs_alone | default(true), whole=raftfs_whole | default(false)) }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -13,4 +14,4 @@
         fail_msg: "{{ raftfs_unknown | join('\n') }}"
         quiet: true
       vars:
-        raftfs_unknown: "{{ hostvars[inventory_hostname] | list | raftfs_unknown_variables(playbook_dir | dirname) }}"
+        raftfs_unknown: "{{ hostvars[inventory_hostname] | list | raftfs_unknown_variables }}"

@@ -4,6 +4,7 @@
 # witness, which is in the group raftfs_now_joining_last instead, needs the data nodes to be members already.
 - name: Join new nodes, one at a time
   hosts: raftfs_now_joining:raftfs_now_joining_last
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

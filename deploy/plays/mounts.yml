@@ -1,8 +1,8 @@
 ---
-# The last play of a playbook. Each mount is handled by itself: if programs are using one, it stays as it is, and the others
-# go on.
+# Each mount is handled by itself: if programs are using one, it stays as it is, and the others continue.
 - name: Update the mounts
   hosts: raftfs_clients:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: false

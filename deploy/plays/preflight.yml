@@ -1,8 +1,9 @@
 ---
 # Checks the inventory and the machines before anything is changed. raftfs_expects: the purpose of the playbook (site,
-# upgrade, add, replace, remove or move), which decides what state of the machines is allowed.
+# upgrade, rotate, reboot, add, replace, remove or move), which decides what state of the machines is allowed.
 - name: Validate the inventory
   hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -17,8 +18,34 @@
         name: raftfs
         tasks_from: machine
 
+- name: Check the Prometheus hosts
+  hosts: raftfs_prometheus
+  strategy: linear
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Check the Prometheus directory and group
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: prometheus_ready
+
+- name: Check the secrets
+  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
+  strategy: linear
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Compare the controller's secrets with those of the hosts
+      ansible.builtin.import_role:
+        name: raftfs_tls
+        tasks_from: check
+      when: not raftfs_insecure | default(false) | bool and raftfs_expects != 'reboot'
+
 - name: Check the nodes
   hosts: raftfs_nodes:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -54,14 +81,10 @@
 
 - name: Check the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Load the role variables
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: variables
-
     - name: Validate the frontend configuration
       ansible.builtin.import_role:
         name: raftfs_frontend
@@ -69,6 +92,7 @@
 
 - name: Check the S3 and WebDAV gateways
   hosts: raftfs_s3:raftfs_webdav:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -82,19 +106,9 @@
       loop_control:
         loop_var: word
 
-- name: Check the Prometheus hosts
-  hosts: raftfs_prometheus
-  gather_facts: false
-  become: true
-  any_errors_fatal: true
-  tasks:
-    - name: Check the Prometheus directory and group
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: prometheus_ready
-
 - name: Check the backup hosts
   hosts: raftfs_backups:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true
@@ -114,6 +128,7 @@
 
 - name: Check the replicators
   hosts: raftfs_replicators:!raftfs_now_leaving
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:

@@ -2,6 +2,7 @@
 # For a Prometheus of yours, which is neither installed nor configured here.
 - name: Configure Prometheus
   hosts: raftfs_prometheus
+  strategy: linear
   gather_facts: false
   become: true
   any_errors_fatal: true

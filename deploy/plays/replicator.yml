@@ -1,7 +1,8 @@
 ---
 # Puts one host into the group raftfs_now_changing: the first replicator that --limit leaves.
 - name: Select a replicator host
-  hosts: all
+  hosts: raftfs_nodes:raftfs_replicators
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   vars:

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis.machine import CannotRun
-from tests.deploy.harness import wheels
+from tests.deploy.harness import next_debian, wheels
 from tests.deploy.harness.base_system import ensure_rootfs
 from tests.deploy.harness.fleet import Fleet, check_host, remove_leftovers
 from tests.deploy.machines import ALL, FRONTENDS, NODES
@@ -66,6 +66,8 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
         building = pool.submit(wheels.build, folder / "wheels", for_upgrades=has_upgrades)
         ensure_rootfs()  # if the base system is not cached yet, this mostly waits for a mirror
     built = building.result()
+    if any(step.name == "debian" for step in steps):
+        next_debian.download(folder / next_debian.SUITE, built)
     fleet = Fleet(ALL)
     try:
         with fleet.network.enter_hub_namespace():
@@ -87,7 +89,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.deploy", description="A cluster's life on machines that boot."
     )
-    parser.add_argument("--seed", type=int, help="of what the clients do; default: a new one, printed first")
+    parser.add_argument("--seed", type=int, help="of the clients and the kills; default: a new one, printed first")
     parser.add_argument("--dir", type=Path, help="keep logs, histories and journals here, also if it passes")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     parser.add_argument("--cleanup", action="store_true", help="remove what runs that died have left behind, and end")

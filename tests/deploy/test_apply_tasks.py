@@ -23,7 +23,7 @@ def play(folder: Path, cluster: LocalCluster, *options: str, **variables: object
     """Validate and apply the example file, with as much output as Ansible gives."""
     here = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "ansible_pipelining": True}
     (folder / "hosts.yml").write_text(yaml.safe_dump({"all": {"hosts": {"n1": here, "n2": dict(here)}}}))
-    for name in ("roles", "library", "filter_plugins"):
+    for name in ("roles", "library", "action_plugins", "filter_plugins"):
         if not (folder / name).exists():
             (folder / name).symlink_to(DEPLOY / name)
     tasks = [{"include_role": {"name": "raftfs", "tasks_from": name}} for name in ("apply_ready", "apply")]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib.util
 import json
-import time
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -100,21 +99,21 @@ def test_client_sources_accept_addresses_networks_and_ranges() -> None:
     assert filters.no_networks([*good, *others]) == others
 
 
+@pytest.mark.parametrize(("python", "problem"), [("3.11.0", ""), ("3.9.2", "is Python 3.9.2"), ("", "was not found")])
+def test_the_selected_python_is_checked(python: str, problem: str) -> None:
+    seen = {"is_debian": True, "has_systemd": True, "python": python}
+    found = filters.host_problems(seen, "n1", "/opt/python", [])
+    assert [problem in text for text in found] == ([True] if problem else [])
+
+
 @pytest.mark.parametrize(
-    ("changed", "due"),
-    [
-        ({}, False),
-        ({"file": "pki/n2.crt"}, True),
-        ({"issuer": "another CA"}, True),
-        ({"names": ["n1"]}, True),
-        ({"not_after_ms": (time.time() + 86_400 * 29) * 1000}, True),
-    ],
+    ("in_run", "has_data", "problem"),
+    [("n1 n2", True, ""), ("n1", True, ""), ("n1 n2", False, "--limit excludes n3"), ("n1 n3", True, "cannot reach")],
 )
-def test_certificate_is_reissued_when_missing_outdated_or_expiring(changed: dict[str, Any], due: bool) -> None:
-    ca = {"file": "pki/ca.crt", "subject": "CA", "names": [], "issuer": "CA", "not_after_ms": 0}
-    own = {"file": "pki/n1.crt", "subject": "n1", "names": ["n1", "192.0.2.1"], "issuer": "CA"}
-    own["not_after_ms"] = (time.time() + 86_400 * 31) * 1000
-    assert filters.certificate_is_due([ca, own | changed], "pki", "n1", ["192.0.2.1"], 30) is due
+def test_a_dead_member_may_be_excluded_while_a_majority_remains(in_run: str, has_data: bool, problem: str) -> None:
+    seen = {"identity": has_data, "silent": {"192.0.2.3:7401": "timed out"}, "closed": ["192.0.2.3:7401"]}
+    found = filters.network_problems(_members(**_three_hosts()), "n1", dict.fromkeys(in_run.split(), seen))
+    assert [problem in text for text in found] == ([True] if problem else [])
 
 
 OWNER = {"uuid": "1", "id": "n1", "cluster_id": "files"}

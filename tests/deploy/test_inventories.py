@@ -18,7 +18,7 @@ from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 DEPLOY = ROOT / "deploy"
-PLAYBOOKS = sorted(path.name for path in DEPLOY.glob("*.yml"))
+PLAYBOOKS = sorted(path.name for path in DEPLOY.glob("*.yml") if path.name != "galaxy.yml")
 GOOD = "all: {children: {raftfs_nodes: {hosts: {n1: {ansible_host: 192.0.2.1}}}}}\n"
 
 
@@ -82,7 +82,7 @@ def test_remote_location_is_rejected_as_a_directory(tmp_path: Path, variable: st
 @pytest.mark.cluster
 def test_cluster_wide_playbook_rejects_the_limit_option(tmp_path: Path) -> None:
     (tmp_path / "hosts.yml").write_text(GOOD)
-    assert "Run it without --limit" in run_expecting_failure(tmp_path, "add_node.yml", "--limit", "n1")
+    assert "Run it without --limit" in run_expecting_failure(tmp_path, "promote.yml", "--limit", "n1")
 
 
 @pytest.mark.sample(1)
@@ -121,5 +121,6 @@ def test_supported_ansible_range_is_the_same_everywhere() -> None:
     assert requirement == "ansible-core>=2.14,<2.21"
     assert f'"{requirement}"' in (ROOT / "docs/operations/first-cluster.md").read_text()
     assert "OLDEST, NEWEST = (2, 14), (2, 20)" in (DEPLOY / "lookup_plugins/raftfs_hosts.py").read_text()
+    assert '">=2.14.0,<2.21"' in (DEPLOY / "meta/runtime.yml").read_text()
     for path in DEPLOY.glob("roles/*/meta/main.yml"):
         assert 'min_ansible_version: "2.14"' in path.read_text()

@@ -74,7 +74,7 @@ def _build_rootfs(rootfs: Path) -> None:
     for old in CACHE.glob(f"{SUITE}-*.new"):
         shutil.rmtree(old)
     new = rootfs.with_name(f"{rootfs.name}.new")
-    command = ["debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, str(new), *_mirror()]
+    command = ["debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, str(new), *mirror()]
     log = rootfs.with_name(f"{rootfs.name}.log")
     with log.open("wb") as out:
         try:
@@ -87,7 +87,7 @@ def _build_rootfs(rootfs: Path) -> None:
     new.rename(rootfs)
 
 
-def _mirror() -> list[str]:
+def mirror() -> list[str]:
     """Return the mirror that this host uses for the suite, if any; otherwise debootstrap chooses one."""
     try:
         lines = run_program("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()

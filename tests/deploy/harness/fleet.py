@@ -37,15 +37,18 @@ PACKAGE_BY_PROGRAM: Final = {
 }
 ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, "n6": 16, "r1": 31, "r2": 32, "r3": 33,
                     "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46,
-                    "s1": 51, "s2": 52, "s3": 53, "w1": 61, "w2": 62, "w3": 63, "w4": 64}  # fmt: skip
+                    "s1": 51, "s2": 52, "s3": 53, "w1": 61, "w2": 62, "w3": 63, "w4": 64,
+                    "a1": 71, "a2": 72, "a3": 73}  # fmt: skip
 """The last octet of each machine's address. The first four match ``deploy/inventories/example-3``, and w1 to w3 match
 ``example-witness``."""
 _SUBNET: Final = "192.0.2"
 HUB_ADDRESS: Final = f"{_SUBNET}.1"
+DOMAIN: Final = "site.test"
 DATA: Final = "/var/lib/raftfs"
 """The mount point of each machine's data disk."""
 _BOOT_S_MAX: Final = 120.0
 _SHUTDOWN_S_MAX: Final = 60.0
+_REBOOT_EXIT: Final = 133
 _POLL_S: Final = 0.2
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _LOG_LINES: Final = 200
@@ -108,6 +111,15 @@ class FleetMachine:
     def is_on(self) -> bool:
         return self._nspawn is not None and self._nspawn.poll() is None
 
+    @property
+    def awaits_reboot(self) -> bool:
+        """True if the machine has shut down to reboot. systemd-nspawn leaves the new start to its caller."""
+        return self._nspawn is not None and self._nspawn.poll() == _REBOOT_EXIT
+
+    def finish_reboot(self) -> None:
+        self._reap_and_unmount()
+        self.boot()
+
     def boot(self) -> None:
         """Power the machine on without waiting for it (see ``Fleet.wait_until_up``). The first boot provisions it."""
         if self.is_on:
@@ -129,7 +141,7 @@ class FleetMachine:
         """Simulate a power failure, which also disconnects the network."""
         assert self._nspawn is not None
         self._fleet.network.set_interface_state(self.name, on=False)
-        for pid in (*_child_pids(self._nspawn.pid), self._nspawn.pid):
+        for pid in (*child_pids(self._nspawn.pid), self._nspawn.pid):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         self._reap_and_unmount()
@@ -202,7 +214,10 @@ class FleetMachine:
         the data disk."""
         etc, home = self.root / "etc", self.root / "home" / ADMINISTRATOR / ".ssh"
         (etc / "hostname").write_text(f"{self.name}\n")
-        (etc / "hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.name}\n")
+        # Debian's installer maps the machine's own name to loopback. The other lines stand in for DNS.
+        addresses = {name: machine.address for name, machine in self._fleet.machines.items()} | {self.name: "127.0.1.1"}
+        lines = [f"{address} {name}.{DOMAIN} {name}\n" for name, address in addresses.items()]
+        (etc / "hosts").write_text("".join(["127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n", *lines]))
         (etc / "machine-id").write_text(f"{uuid.uuid4().hex}\n")
         shutil.copy(self._fleet.host_key(self.name), etc / "ssh/ssh_host_ed25519_key")
         shutil.copy(f"{self._fleet.host_key(self.name)}.pub", etc / "ssh/ssh_host_ed25519_key.pub")
@@ -310,7 +325,7 @@ def _generate_key(path: Path) -> None:
     run_program("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", path.name, "-f", str(path))
 
 
-def _child_pids(pid: int) -> list[int]:
+def child_pids(pid: int) -> list[int]:
     found = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):

@@ -17,14 +17,14 @@ PYTHONPATH={_FOLDER} exec /usr/bin/python3 "$@"
 """
 # The variable is deleted immediately, so that processes started by a module do not inherit it.
 _CUSTOMIZATION: Final = f"""
-import marshal, os, zipimport
+import marshal, os, sys, zipimport
 from _imp import source_hash
 
 del os.environ["PYTHONPATH"]
 compile_source = zipimport._compile_source
 
 def kept(path, source):
-    name = "{_FOLDER}/kept/" + source_hash(0, source).hex()
+    name = "{_FOLDER}/kept/" + source_hash(sys.hexversion, source).hex()
     try:
         with open(name, "rb") as file:
             return marshal.load(file)

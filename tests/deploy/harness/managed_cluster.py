@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftfs import AsyncClient
-from tests.deploy.harness.controller import DEPLOY, AnsibleController, PlaybookResult
+from tests.deploy.harness.controller import DEPLOY, AnsibleController, KillPoint, PlaybookResult
 from tests.deploy.harness.fleet import DATA, Fleet, FleetMachine
 from tests.deploy.harness.trusted_cas import TrustedCAs
 from tests.deploy.harness.wheels import Wheels
+from tests.deploy.machines import Groups
 from tests.deploy.scenario.traffic import ClusterEndpoints
 
 CLIENT_PORT: Final = 7401
@@ -87,13 +88,10 @@ class ManagedCluster:
         """Return a client that contacts only the server at ``url``."""
         return AsyncClient([url], ca=self.trust.bundle, token=f"@{self.trust.folder / 'root.token'}", direct=False)
 
-    async def play(
-        self, playbook: str, *options: str, members: Iterable[str] | None = None,
-        hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
-        must_fail: bool = False,
-    ) -> PlaybookResult:  # fmt: skip
-        """Run a playbook. ``members`` overrides the member list, ``hosts`` holds per-host variables, and ``variables``
-        holds extra variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
+    def groups(
+        self, members: Iterable[str] | None = None, hosts: Mapping[str, Mapping[str, Any]] | None = None
+    ) -> Groups:
+        """Return the groups of the inventory. The arguments are those of ``play``."""
         groups = {
             "nodes": members or self.members,
             "frontends": self.frontends,
@@ -104,14 +102,23 @@ class ManagedCluster:
             "replicators": self.replicators,
             "prometheus": self.frontends,
         }
-        inventory = {
+        return {
             f"raftfs_{group}": {
                 name: {"ansible_host": self.machine(name).address, **(hosts or {}).get(name, {})} for name in names
             }
             for group, names in groups.items()
         }
+
+    async def play(
+        self, playbook: str, *options: str, members: Iterable[str] | None = None,
+        hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
+        must_fail: bool = False, kill: KillPoint | None = None,
+    ) -> PlaybookResult:  # fmt: skip
+        """Run a playbook. ``members`` overrides the member list, ``hosts`` holds per-host variables, and ``variables``
+        holds extra variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
+        inventory = self.groups(members, hosts)
         recap = await self._controller.play(
-            playbook, inventory, self.variables, *options, extra=variables or {}, must_fail=must_fail
+            playbook, inventory, self.variables, *options, extra=variables or {}, must_fail=must_fail, kill=kill
         )
         self.trust.refresh()
         return recap

@@ -22,7 +22,7 @@ class TrustedCAs:
         """Read the certificates of the CAs again. Return True if they have changed."""
         paths = [self.folder / name / "ca.crt" for name in ("", "next", "previous")]
         found = [text for path in paths if (text := _read_certificate(path))]
-        if found == self._known:
+        if not found or found == self._known:
             return False
         for text in found:
             if text not in self._known:

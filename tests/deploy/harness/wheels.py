@@ -19,6 +19,7 @@ from tests.support.repository import ROOT
 FIRST_VERSION: Final = raftfs.__version__
 BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
+_CONSTRAINTS: Final = f"--constraint={ROOT}/deploy/roles/raftfs/files/constraints.txt"
 _BUILD_S_MAX: Final = 600.0
 
 
@@ -52,7 +53,7 @@ def check_python() -> None:
 def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
     """Build the wheels. Raise CannotRun if that is impossible here."""
     wheelhouse = folder / "wheelhouse"
-    first = _build_wheel(ROOT, wheelhouse)  # as docs/operations/first-cluster.md says
+    first = _build_wheel(ROOT, wheelhouse, _CONSTRAINTS)  # as docs/operations/first-cluster.md says
     if not for_upgrades:
         return Wheels(first=first, second=None, bad=None, wheelhouse=wheelhouse)
     return Wheels(
@@ -61,6 +62,12 @@ def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
         bad=_build_derived(folder / "bad", BAD_VERSION, BAD_EDITS),
         wheelhouse=wheelhouse,
     )
+
+
+def download_for(python: str, built: Wheels, folder: Path) -> None:
+    """Create a wheelhouse for another version of Python."""
+    options = [f"--python-version={python}", "--only-binary=:all:", f"--find-links={built.wheelhouse}", _CONSTRAINTS]
+    _pip("download", *options, f"--dest={folder}", str(built.first))
 
 
 def _build_derived(folder: Path, version: str, edits: Sequence[SourceEdit]) -> Path:

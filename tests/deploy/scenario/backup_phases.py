@@ -77,6 +77,7 @@ async def recover(trial: Scenario) -> None:
         await asyncio.to_thread(second.machine(name).cut_power)
     dry_run = await second.play("recover.yml")
     expect_output(dry_run, f"The best survivor is {survivor}")
+    expect_output(dry_run, "checksums verified")
     values = {"raftfs_recover": second.cluster_id, "raftfs_recover_lost": ",".join(lost)}
     await second.play("recover.yml", variables=values)
     second.members[:] = [survivor]

@@ -47,6 +47,7 @@ async def late_disk(trial: Scenario) -> None:
         return int(await site.run(late, "systemctl show --property=NRestarts --value raftfs-node")) > 1
 
     await trial.wait_until(f"{late} is started again and again", has_restarted)
+    await site.run(late, f"journalctl --identifier=sh | grep 'The data disk is not mounted at {DATA}'")
     if found := await site.run(late, f"ls -A {DATA}"):
         raise CheckFailed(f"{late} began on the disk below the mount point: {found}")
     await site.run(late, f"mount --bind {_PARKED_MOUNT} {DATA} && umount {_PARKED_MOUNT}")

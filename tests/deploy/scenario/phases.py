@@ -7,25 +7,26 @@ import shlex
 from collections.abc import Sequence
 from typing import Any, Final
 
-import aiohttp
-import boto3
-from botocore.config import Config
-
 from raftfs.client.doctor import diagnose
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from tests.deploy.harness.controller import PlaybookResult
 from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES, PROMETHEUS_DIR, WORKER_VARIABLES
 from tests.deploy.scenario import (
+    addresses_phase,
     backup_phases,
+    checks,
+    killed_phase,
+    maintenance_phases,
     membership_phases,
     off_site_phase,
     placement_phase,
+    secrets_phases,
     sign_in_phase,
     standby_phase,
     upgrade_phases,
     witness_phase,
     workers_phase,
 )
+from tests.deploy.scenario.interfaces import use_all_interfaces
 from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_progress
 
 _UNREACHABLE: Final = "198.18.7.99"
@@ -54,6 +55,7 @@ async def invalid_inventories(trial: Scenario) -> None:
         ({"raftfs_id": "not an id"}, "is not a valid node ID"),
         ({"raftfs_address": _UNREACHABLE}, "cannot reach"),
         ({"ansible_python_interpreter": f"{_SKEWED}/python3"}, "s apart"),
+        ({"raftfs_python": "/opt/python3"}, "/opt/python3 was not found on n2"),
         ({"raftfs_data_mount": "/srv"}, "nothing is mounted at /srv"),
         ({"raftfs_data_dir": "/srv/raftfs"}, "/srv/raftfs is not under that mount point"),
         ({"raftfs_node_settings": {"log_levle": "INFO"}}, "did you mean log_level"),
@@ -71,11 +73,11 @@ async def invalid_inventories(trial: Scenario) -> None:
         site.play("site.yml", "--check", must_fail=True, hosts={"f1": {"raftfs_prometheus_group": "nobody-here"}}),
         *(site.play("site.yml", must_fail=True, hosts={"n2": values}) for values, _ in wrong),
     )
-    _expect_rejected(few, "two members", "use an odd number")
-    _expect_rejected(limited, "a new cluster of one host", "--limit excludes n2, n3")
-    _expect_rejected(unwatched, "no Prometheus", "the group nobody-here (raftfs_prometheus_group) does not exist")
+    checks.expect_rejected(few, "two members", "use an odd number")
+    checks.expect_rejected(limited, "a new cluster of one host", "--limit excludes n2, n3")
+    checks.expect_rejected(unwatched, "no Prometheus", "the group nobody-here (raftfs_prometheus_group) does not exist")
     for (values, reason), recap in zip(wrong, others, strict=True):
-        _expect_rejected(recap, str(values), reason)
+        checks.expect_rejected(recap, str(values), reason)
     await _expect_nothing_installed(trial)
 
 
@@ -105,7 +107,7 @@ async def deploy_all_groups(trial: Scenario) -> None:
     await trial.site.play("site.yml")
     await trial.wait_for_writes()
     await upgrade_phases.wait_for_format(trial, FORMAT_VERSION)  # the first format has no S3 keys
-    await _use_all_interfaces(trial, "first-deploy")
+    await use_all_interfaces(trial, "first-deploy")
     output = await trial.site.run("f1", f"umount.fuse.raftfs {PROMETHEUS_DIR} 2>&1", check=False)
     if "not mounted" not in output:
         raise CheckFailed(f"umount would ask raftfs what is not saved, and hear {output!r}")
@@ -124,15 +126,23 @@ async def second_run(trial: Scenario) -> None:
 
 
 async def dry_run_after_deploy(trial: Scenario) -> None:
-    """``--check`` finds nothing to do, and rejects what a real run would reject."""
-    dry_run, renamed = await asyncio.gather(
+    """``--check`` finds nothing to do, reports the restarts for new settings, and rejects what a real run would."""
+    before = await checks.invocations(trial.site)
+    settings = {"n2": {"raftfs_requests_per_s": 9000}, "f1": {"raftfs_s3_workers": 1, "raftfs_mount_options": ["ro"]}}
+    changed, dry_run, renamed = await asyncio.gather(
+        trial.site.play("site.yml", "--check", hosts=settings, variables={"raftfs_tls_renew": True}),
         trial.site.play("site.yml", "--check"),
         trial.site.play("site.yml", "--check", variables={"raftfs_cluster_id": "flies"}, must_fail=True),
     )
-    _expect_rejected(renamed, "another name for the cluster", "belongs to 'files', which cannot be changed")
+    checks.expect_rejected(renamed, "another name for the cluster", "belongs to 'files', which cannot be changed")
     if dry_run.changed_hosts:
         raise CheckFailed(f"--check would change something: {dry_run.changed_hosts}")
-    await _use_all_interfaces(trial, "second-run")
+    for service, hosts in {"node": ["n2"], "frontend": [], "s3": ["f1"], "webdav": [], "mount": ["f1"]}.items():
+        if (found := changed.hosts_changed_by(f"raftfs : Check for a pending restart of raftfs-{service}")) != hosts:
+            raise CheckFailed(f"--check would restart raftfs-{service} on {found}, instead of {hosts}")
+    await checks.expect_restarted(trial.site, before, set())
+    await checks.expect_current_certificates(trial.site)
+    await use_all_interfaces(trial, "second-run")
 
 
 async def check_hardening(trial: Scenario) -> None:
@@ -167,6 +177,8 @@ async def check_hardening(trial: Scenario) -> None:
     for host in (*site.members, *site.frontends):
         if found := await site.run(host, search, check=False):
             raise CheckFailed(f"a token lies on {host}: {found}")
+    as_webdav = "setpriv --reuid raftfs --regid raftfs --groups raftfs-webdav test -r /etc/raftfs/tls"
+    await site.run("f1", f"{as_webdav}/webdav.key && ! {as_webdav}/frontend.key && ! {as_webdav}/s3.token")
     for host, units in _UNITS.items():
         await site.run(host, f"systemd-analyze security --threshold={_EXPOSURE_MAX * 10:g} {' '.join(units)}")
 
@@ -178,11 +190,8 @@ async def rotate_certificates(trial: Scenario) -> None:
     before = (trust.folder / "ca.crt").read_text()
     mount = "systemctl show --property=MainPID raftfs-mount && cat /mnt/raftfs/first-deploy/file"
     shown = await trial.site.run("f1", mount)
-    refreshing = asyncio.create_task(_refresh_trusted_cas(trial))
-    try:
+    with checks.following_ca_changes(trial):
         await trial.site.play("rotate_certs.yml", variables={"raftfs_tls_new_ca": True})
-    finally:
-        refreshing.cancel()
     if (trust.folder / "ca.crt").read_text() == before:
         raise CheckFailed("the CA is still the old one")
     if (now := await trial.site.run("f1", mount)) != shown:
@@ -198,70 +207,6 @@ async def doctor(trial: Scenario) -> None:
     if wrong := [finding for finding in findings if finding.about not in ("disk", "fsync")]:
         raise CheckFailed(f"the doctor found {wrong}")
     await trial.site.play("doctor.yml", must_fail=bool(findings))
-
-
-async def _use_all_interfaces(trial: Scenario, name: str) -> None:
-    """Files written through S3 and WebDAV appear in the mount, and a file written to the mount appears in the store.
-    ``name`` is the directory for all these files."""
-    site = trial.site
-    await _use_s3(trial, name)
-    await _use_webdav(trial, name)
-    shown = f"/mnt/raftfs/{name}"
-    output = await site.run("f1", f"cat {shown}/object {shown}/drive && echo written there > {shown}/file")
-    if output != "keptsent":
-        raise CheckFailed(f"the mount shows {output!r}")
-    async with site.connect() as client:
-        if (found := await client.read(f"/{name}/file")) != b"written there\n":
-            raise CheckFailed(f"the file that was written to the mount is {found!r}")
-
-
-async def _use_webdav(trial: Scenario, name: str) -> None:
-    """The WebDAV server stores a file that is sent with a token as the password."""
-    site = trial.site
-    url = f"https://{site.machine('f1').address}:7420/{name}/drive"
-    token = (site.trust.folder / "root.token").read_text().strip()
-    headers = {"Authorization": aiohttp.encode_basic_auth("anybody", token)}
-    async with (
-        aiohttp.ClientSession() as session,
-        session.put(url, data=b"sent", headers=headers, ssl=site.trust.context) as response,
-    ):
-        if response.status != 201:
-            raise CheckFailed(f"the WebDAV server answers {response.status}: {await response.text()}")
-
-
-async def _use_s3(trial: Scenario, name: str) -> None:
-    """The S3 gateway is ready, and stores an object that is sent with a new key. ``name`` names the key and bucket."""
-    site = trial.site
-    url = f"https://{site.machine('f1').address}:7410"
-    async with aiohttp.ClientSession() as session, session.get(f"{url}/readyz", ssl=site.trust.context) as response:
-        if response.status != 200:
-            raise CheckFailed(f"the S3 endpoint is not ready: {await response.text()}")
-    async with site.connect() as client:
-        secret = await client.token_create(name, [f"writer:/{name}"], s3=True)
-        s3 = boto3.client(
-            "s3", endpoint_url=url, region_name="us-east-1", verify=str(site.trust.bundle), aws_access_key_id=name,
-            aws_secret_access_key=secret, config=Config(proxies={}),
-        )  # fmt: skip
-        await asyncio.to_thread(s3.create_bucket, Bucket=name)
-        await asyncio.to_thread(s3.put_object, Bucket=name, Key="object", Body=b"kept")
-        if (found := await client.read(f"/{name}/object")) != b"kept":
-            raise CheckFailed(f"the object that was put through S3 is {found!r}")
-
-
-async def _refresh_trusted_cas(trial: Scenario) -> None:
-    """Keep the clients' trusted CAs in step with the administrator's."""
-    while True:
-        if await asyncio.to_thread(trial.site.trust.refresh):
-            trial.workload.reconnect()
-        await asyncio.sleep(0.2)
-
-
-def _expect_rejected(recap: PlaybookResult, what: str, reason: str) -> None:
-    """Raise ``CheckFailed`` unless the run was rejected for this reason before it changed anything."""
-    if reason not in " ".join(recap.output.split()):  # Ansible wraps long messages
-        raise CheckFailed(f"{what} was refused, but not because of {reason!r}:\n{recap.output[-2000:]}")
-    if recap.changed_hosts:
-        raise CheckFailed(f"{what} was refused after something was changed: {recap.changed_hosts}")
 
 
 async def _expect_nothing_installed(trial: Scenario) -> None:
@@ -280,6 +225,20 @@ STEPS: Final = (
     PhaseSpec("again", "second run", second_run),
     PhaseSpec("check", "--check on machines that serve", dry_run_after_deploy),
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
+    PhaseSpec("colleague", "a second controller, with the collection", secrets_phases.second_controller),
+    PhaseSpec("secrets", "lost secrets, and a stale copy", secrets_phases.lost_secrets),
+    PhaseSpec("expired", "expired certificates", secrets_phases.expired_certificates),
+    PhaseSpec(
+        "addresses",
+        "another cluster, with host names and NAT",
+        addresses_phase.advertised_addresses,
+        is_concurrent=True,
+        is_standalone=True,
+    ),
+    PhaseSpec("dead", "maintenance while a machine is dead", maintenance_phases.dead_machine),
+    PhaseSpec("rollback", "a setting with which no node starts", maintenance_phases.wrong_setting),
+    PhaseSpec("reboot", "rolling reboot", maintenance_phases.rolling_reboot),
+    PhaseSpec("killed", "playbooks that are killed, and repeated", killed_phase.killed_playbooks),
     PhaseSpec("sign-in", "single sign-on, added and removed", sign_in_phase.single_sign_on),
     PhaseSpec("backup", "backups, by the timer and now, and a rehearsal", backup_phases.back_up),
     PhaseSpec("off-site", "an off-site step that fails, and then succeeds", off_site_phase.copy_off_site, ("backup",)),
@@ -322,6 +281,7 @@ STEPS: Final = (
         is_concurrent=True,
     ),
     PhaseSpec("rotate", "rotation of all certificates, with a new CA", rotate_certificates),
+    PhaseSpec("debian", "upgrade of one member to Debian 13", maintenance_phases.distribution_upgrade),
     PhaseSpec("doctor", "doctor", doctor, ("backup",)),
 )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -19,11 +20,12 @@ async def broken_upgrade(trial: Scenario) -> None:
     """Upgrade to a release whose nodes exit as if their disk had failed. The first member is rolled back, no other
     member is touched, and all keep serving. systemd does not restart a node after that exit code."""
     site = trial.site
+    since = f"--since=@{int(time.time())}"
     recap = await site.play("rolling_upgrade.yml", variables={"raftfs_wheel": str(trial.wheels.bad)}, must_fail=True)
     if "did not start with" not in recap.output:
         raise CheckFailed(f"the upgrade stopped, but not because a node did not start:\n{recap.output[-2000:]}")
     await _expect_release(trial, FIRST_VERSION)
-    logs = {name: await site.run(name, "journalctl --quiet --unit raftfs-node") for name in site.members}
+    logs = {name: await site.run(name, f"journalctl --quiet --unit raftfs-node {since}") for name in site.members}
     tried = [name for name, log in logs.items() if BAD_VERSION in log or f"status={FSYNC_FAILED_EXIT}" in log]
     if len(tried) != 1:
         raise CheckFailed(f"one member should have tried the bad release, not {tried}")

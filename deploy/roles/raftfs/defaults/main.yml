@@ -2,6 +2,7 @@
 # These variables are documented in meta/argument_specs.yml.
 raftfs_id: "{{ inventory_hostname }}"
 raftfs_address: "{{ ansible_host | default(inventory_hostname) }}"
+raftfs_listen: ""
 raftfs_client_port: 7401
 raftfs_peer_port: 7411
 raftfs_cluster_id: ""
@@ -22,6 +23,13 @@ raftfs_data_mount: ""
 raftfs_insecure: false
 raftfs_require_client_cert: false
 raftfs_root_token: ""
+raftfs_replace_secrets: ""
+# The same as in the role raftfs_tls.
+raftfs_tls_dir: >-
+  {%- set base = hostvars[groups['raftfs_nodes'][0]].inventory_dir -%}
+  {%- set is_ignored = '^pki$' in query('ansible.builtin.config', 'INVENTORY_IGNORE_PATTERNS') | flatten -%}
+  {%- set is_visible = (base ~ '/.pki') is not exists and ((base ~ '/pki') is exists or is_ignored) -%}
+  {{ base }}/{{ 'pki' if is_visible else '.pki' }}
 raftfs_requests_per_s: 0
 raftfs_public_url: ""
 raftfs_trusted_proxies: []
@@ -44,13 +52,13 @@ raftfs_apply_file: ""
 raftfs_apply_secrets: {}
 
 raftfs_s3_port: 7410
-raftfs_s3_listen: "{{ raftfs_address }}"
+raftfs_s3_listen: "{{ raftfs_bind }}"
 raftfs_s3_options: []
 raftfs_s3_workers: 0
 raftfs_s3_local_reads: false
 
 raftfs_webdav_port: 7420
-raftfs_webdav_listen: "{{ raftfs_address }}"
+raftfs_webdav_listen: "{{ raftfs_bind }}"
 raftfs_webdav_options: []
 raftfs_webdav_workers: 0
 

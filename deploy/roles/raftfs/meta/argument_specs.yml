@@ -23,6 +23,12 @@ argument_specs:
         description: >-
           Host name or IP address at which other hosts and clients reach this host. The firewall rules use the addresses
           that the name resolves to when the playbook runs.
+      raftfs_listen:
+        type: str
+        default: ""
+        description: >-
+          IP address that the servers on this host listen on. If empty, they listen on raftfs_address, or on all
+          interfaces if that resolves to loopback or belongs to a NAT gateway.
       raftfs_client_port:
         type: int
         default: 7401
@@ -49,8 +55,8 @@ argument_specs:
         type: str
         default: ""
         description: >-
-          Directory on the controller with the wheels of all dependencies. If empty, each host downloads them from its
-          package index.
+          Directory on the controller with the wheels of all dependencies. If empty, each host downloads the tested
+          versions (files/constraints.txt) from its package index.
       raftfs_releases_kept:
         type: int
         default: 3
@@ -58,7 +64,7 @@ argument_specs:
       raftfs_python:
         type: path
         default: /usr/bin/python3
-        description: Python interpreter (3.11 or later) for the virtual environments.
+        description: Python interpreter (3.11 or later) that runs raftfs. It need not be the one that Ansible uses.
       raftfs_packages:
         type: list
         elements: str
@@ -205,8 +211,7 @@ argument_specs:
         description: Port that the S3 gateway listens on.
       raftfs_s3_listen:
         type: str
-        default: "{{ raftfs_address }}"
-        description: Address that the S3 gateway listens on.
+        description: Address that the S3 gateway listens on. By default, raftfs_listen applies.
       raftfs_s3_options:
         type: list
         elements: str
@@ -234,8 +239,7 @@ argument_specs:
         description: Port that the WebDAV gateway listens on.
       raftfs_webdav_listen:
         type: str
-        default: "{{ raftfs_address }}"
-        description: Address that the WebDAV gateway listens on.
+        description: Address that the WebDAV gateway listens on. By default, raftfs_listen applies.
       raftfs_webdav_options:
         type: list
         elements: str

@@ -25,7 +25,7 @@
   when: not raftfs_is_up | bool and not raftfs_is_standby | bool
 
 - name: Apply buckets, keys and settings
-  raftfs_apply:
+  ansible.legacy.raftfs_apply:
     command: ["{{ raftfs_command }}"]
     content: "{{ lookup('ansible.builtin.file', raftfs_apply_file) }}"
     secrets: "{{ raftfs_apply_secrets }}"

@@ -11,15 +11,18 @@
 
 # As in check.yml, a controller without the libraries of raftfs skips this check.
 - name: Validate the apply file with the selected release
-  raftfs_apply:
-    command: ["{{ ansible_playbook_python }}", -P, -m, raftfs_cli]
-    content: "{{ lookup('ansible.builtin.file', raftfs_apply_file) }}"
-    secrets: "{{ raftfs_apply_secrets }}"
-    options: [--check]
-  environment:
-    PYTHONPATH: "{{ raftfs_wheel }}"
-  delegate_to: localhost
-  become: false
+  ansible.legacy.raftfs_local:
+    wheel: "{{ raftfs_wheel }}"
+    arguments: [apply, /dev/stdin, --check]
+    stdin: "{{ lookup('ansible.builtin.file', raftfs_apply_file) }}"
+    environment: "{{ raftfs_apply_secrets }}"
   run_once: true
+  no_log: true
   register: raftfs_validated
-  failed_when: raftfs_validated.changes is undefined and 'ModuleNotFoundError' not in raftfs_validated.msg
+
+- name: Require a valid apply file
+  ansible.builtin.assert:
+    that: raftfs_validated.rc == 0 or 'ModuleNotFoundError' in raftfs_validated.stderr
+    fail_msg: "{{ raftfs_validated.stderr | replace('configuration /dev/stdin', 'raftfs_apply_file') }}"
+    quiet: true
+  run_once: true

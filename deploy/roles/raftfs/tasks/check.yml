@@ -2,17 +2,11 @@
 # Runs a command of the release on the controller, as the machines may not have the release yet. raftfs_asked_words: the
 # arguments of the command; raftfs_asked_text: its standard input.
 - name: Validate the configuration with the selected release
-  ansible.builtin.command:
-    argv: "{{ [ansible_playbook_python, '-P', '-m', 'raftfs_cli'] + raftfs_asked_words }}"
+  ansible.legacy.raftfs_local:
+    wheel: "{{ raftfs_wheel }}"
+    arguments: "{{ raftfs_asked_words }}"
     stdin: "{{ raftfs_asked_text | default('') }}"
-  environment:
-    PYTHONPATH: "{{ raftfs_wheel }}"
-  delegate_to: localhost
-  become: false
   register: raftfs_settings_read
-  changed_when: false
-  failed_when: false
-  check_mode: false
 
 # If the controller lacks the libraries of raftfs, this check is skipped; the machines refuse wrong settings later.
 - name: Require a valid configuration

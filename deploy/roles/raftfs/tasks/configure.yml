@@ -9,6 +9,13 @@
   vars: # in check mode, the user may not exist yet
     raftfs_owner_now: "{{ omit if ansible_check_mode and raftfs_account is changed else raftfs_user }}"
 
+- name: Save the present configuration for a rollback
+  ansible.legacy.raftfs_service:
+    name: node
+    state: saved
+    etc: "{{ raftfs_etc }}"
+  when: raftfs_seen.configured | length > 0
+
 - name: Install the files of identity providers
   ansible.builtin.include_tasks: providers.yml
   when: raftfs_provider_files | length > 0
@@ -27,15 +34,15 @@
   vars:
     raftfs_unit: raftfs-node
 
-- name: Find the files of former identity providers
-  ansible.builtin.find:
-    paths: "{{ raftfs_etc }}"
-    patterns: [provider-*.secret, provider-*.ca, provider-*.keys_file]
-    excludes: "{{ raftfs_provider_files or omit }}"
-  register: raftfs_former_provider_files
+- name: Restrict the peer port to members
+  ansible.builtin.import_tasks: firewall.yml
+  when: raftfs_firewall | bool
 
-- name: Delete the files of former identity providers
-  ansible.builtin.file:
-    path: "{{ item }}"
-    state: absent
-  loop: "{{ raftfs_former_provider_files.files | map(attribute='path') }}"
+# systemd must first know that the node no longer requires the firewall, or it would stop the node too.
+- name: Remove the firewall rules
+  ansible.builtin.shell:  # noqa: command-instead-of-module
+    cmd: systemctl daemon-reload && systemctl disable --now raftfs-firewall && rm {{ raftfs_drop_in }} && systemctl daemon-reload
+    removes: "{{ raftfs_drop_in }}"
+  vars:
+    raftfs_drop_in: /etc/systemd/system/nftables.service.d/raftfs.conf
+  when: not raftfs_firewall | bool

@@ -1,14 +1,6 @@
 ---
 # The rules are in a table of their own, so that other rules on this machine stay as they are. They contain addresses, not
 # names: they are loaded before the network is up, and a name that cannot be resolved would keep the node from starting.
-- name: Resolve the addresses of the members
-  ansible.builtin.command:
-    argv: [getent, ahosts, "{{ item }}"]
-  loop: "{{ raftfs_members | map(attribute='address') }}"
-  register: raftfs_looked_up
-  changed_when: false
-  check_mode: false
-
 - name: Write the firewall rules
   ansible.builtin.template:
     src: nftables.conf.j2
@@ -19,11 +11,11 @@
     validate: /usr/sbin/nft --check --file %s
   vars:
     raftfs_member_addresses: >-
-      {{ raftfs_looked_up.results | map(attribute='stdout_lines') | flatten | map('split') | map('first') | unique | sort }}
+      {{ raftfs_members | map(attribute='address') | map('extract', raftfs_seen.resolved) | flatten | unique | sort }}
+    raftfs_named_sources: "{{ raftfs_client_sources | raftfs_no_networks }}"
     raftfs_client_addresses: >-
-      {{ raftfs_client_sources | reject('in', raftfs_named_sources.results | map(attribute='item') | list) | list
-      + raftfs_named_sources.results | map(attribute='stdout_lines') | flatten | map('split') | map('first') | unique | sort }}
-  register: raftfs_rules
+      {{ raftfs_client_sources | reject('in', raftfs_named_sources) | list
+      + raftfs_named_sources | map('extract', raftfs_seen.resolved) | flatten | unique | sort }}
 
 - name: Create the drop-in directory for nftables.service
   ansible.builtin.file:
@@ -45,20 +37,23 @@
     - {src: follow-nftables.conf.j2, dest: nftables.service.d/raftfs.conf}
   loop_control:
     label: "{{ item.dest }}"
-  register: raftfs_firewall_units
 
-- name: Check whether the firewall rules are loaded
-  ansible.builtin.command:
-    argv: [/usr/sbin/nft, list, table, inet, raftfs]
-  register: raftfs_table
-  changed_when: false
-  failed_when: false
-  check_mode: false
-
+# Even if no file has changed: an interrupted run may have written them. Loading is atomic.
 - name: Load the firewall rules
-  ansible.builtin.systemd_service:
-    name: raftfs-firewall.service
-    enabled: true
-    state: "{{ 'reloaded' if raftfs_rules is changed or raftfs_table.rc != 0 else 'started' }}"
-    daemon_reload: "{{ raftfs_firewall_units is changed }}"
-  when: not (ansible_check_mode and raftfs_firewall_units is changed)
+  ansible.builtin.shell:  # noqa: risky-shell-pipe
+    cmd: |
+      set -eu
+      state() { /usr/sbin/nft list table inet raftfs || echo missing; systemctl show -p ActiveState -p UnitFileState raftfs-firewall; }
+      before=$(state)
+      {% if ansible_check_mode %}
+      case $before in *missing* | *=inactive* | *=disabled*) echo changed; esac
+      {% else %}
+      case $(systemctl show -p NeedDaemonReload raftfs-firewall nftables) in *=yes*) systemctl daemon-reload; esac
+      systemctl --quiet is-enabled raftfs-firewall || systemctl enable raftfs-firewall
+      systemctl start raftfs-firewall
+      systemctl reload raftfs-firewall
+      [ "$before" = "$(state)" ] || echo changed
+      {% endif %}
+  register: raftfs_loaded
+  changed_when: "'changed' in raftfs_loaded.stdout_lines"
+  check_mode: false

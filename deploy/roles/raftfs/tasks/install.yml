@@ -1,19 +1,11 @@
 ---
 # Runs after the preflight, which has set raftfs_seen, with the release that is in use.
-- name: Check for missing packages
-  ansible.builtin.command:
-    argv: "{{ ['dpkg-query', '--show', '--showformat', '${Package} ${db:Status-Abbrev}\n'] + raftfs_packages_here }}"
-  register: raftfs_packages_found
-  changed_when: false
-  failed_when: false
-  check_mode: false
-
 - name: Install packages
   ansible.builtin.apt:
     name: "{{ raftfs_packages_here }}"
     update_cache: true
     install_recommends: false
-  when: raftfs_packages_found.rc != 0
+  when: not raftfs_seen.has_packages
 
 - name: Create the system group
   ansible.builtin.group:
@@ -39,10 +31,18 @@
     mode: "0755"
 
 - name: Install the release
-  ansible.builtin.import_tasks: release.yml
+  ansible.legacy.raftfs_release:  # noqa: args[module]
+    path: "{{ raftfs_release_dir }}"
+    python: "{{ raftfs_python }}"
+    wheel: "{{ raftfs_wheel }}"
+    wheelhouse: "{{ raftfs_wheelhouse }}"
+    sha256: "{{ raftfs_wheel_sha256 }}"
+    constraints: "{{ lookup('ansible.builtin.file', role_path ~ '/files/constraints.txt') }}"
+    kept: "{{ raftfs_releases_kept }}"
+  when: not raftfs_seen.is_made
 
-# A machine that already uses a release gets another one only by restart.yml, one member after the other.
-- name: Activate the first release
+# A machine with a working release gets another one only when its services restart, one member after the other.
+- name: Activate the first release that runs
   ansible.builtin.import_tasks: switch.yml
   when: raftfs_seen.release | length == 0
 

@@ -73,23 +73,13 @@
     raftfs_problems: "{{ raftfs_providers | raftfs_provider_problems(raftfs_provider_secrets, raftfs_insecure | bool) }}"
   run_once: true
 
-- name: Find the wheel
-  ansible.builtin.stat:
-    path: "{{ raftfs_wheel }}"
-    checksum_algorithm: sha256
-  delegate_to: localhost
-  become: false
-  run_once: true
-  register: raftfs_wheel_file
-  check_mode: false
-
 - name: Require the wheel
   ansible.builtin.assert:
     that:
-      - raftfs_wheel_file.stat.exists | bool
+      - raftfs_wheel_sha256 != ''
       - (raftfs_wheel | basename) is match('^raftfs-[^-]+-.*[.]whl$')
     fail_msg: >-
-      raftfs_wheel is {{ raftfs_wheel | to_json }}. It must be the path of raftfs-VERSION-py3-none-any.whl on the
+      raftfs_wheel is {{ raftfs_wheel | to_json }}. It must be the absolute path of raftfs-VERSION-py3-none-any.whl on the
       controller.
     quiet: true
   run_once: true

@@ -30,11 +30,5 @@
 - name: Activate the release if the host had a different one
   ansible.builtin.import_tasks: switch.yml
 
-- name: Compute the checksum of the node configuration
-  ansible.builtin.import_tasks: wanted.yml
-  vars:
-    raftfs_service: node
-    raftfs_taken_in: "{{ raftfs_node_taken_in }}"
-
 - name: Start the node and wait until it is a voter and has caught up
   ansible.builtin.import_tasks: start.yml

@@ -62,7 +62,7 @@
 
     - name: Inspect the data directory
       ansible.builtin.command:
-        argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run', '--json'] }}"
+        argv: "{{ raftfs_recover_words + ['--dry-run', '--json'] }}"
       register: raftfs_surveyed
       changed_when: false
 
@@ -79,14 +79,14 @@
 
     - name: Compare this survivor with the others
       ansible.builtin.command:
-        argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run'] + raftfs_compared }}"
+        argv: "{{ raftfs_recover_words + ['--dry-run'] + raftfs_compared }}"
       register: raftfs_compared_text
       changed_when: false
 
     # Only one machine is asked: if two survivors are equally good, each would name itself.
     - name: Select the best survivor
       ansible.builtin.command:
-        argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--dry-run', '--json'] + raftfs_compared }}"
+        argv: "{{ raftfs_recover_words + ['--dry-run', '--json'] + raftfs_compared }}"
       register: raftfs_chosen
       changed_when: false
       run_once: true

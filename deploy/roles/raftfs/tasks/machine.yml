@@ -1,61 +1,64 @@
 ---
 # Checks on the machines, before anything is changed there.
-- name: Read the controller's clock
+- name: Record the controller's time and the hosts of this run
   ansible.builtin.set_fact:
     raftfs_time_before_s: "{{ now().timestamp() }}"
+    raftfs_hosts_in_run: "{{ ansible_play_hosts_all }}"
+  run_once: true
 
 - name: Gather host facts and test connectivity to the members
-  raftfs_look:
+  ansible.legacy.raftfs_look:
+    address: "{{ raftfs_address }}"
+    port: "{{ raftfs_client_port }}"
+    names: "{{ raftfs_members | map(attribute='address') | list + raftfs_client_sources | raftfs_no_networks }}"
+    packages: "{{ raftfs_packages_here }}"
+    tls_dir: "{{ raftfs_tls_on_machine }}"
     addresses: "{{ raftfs_members | rejectattr('host', 'equalto', inventory_hostname) | raftfs_targets }}"
     root: "{{ raftfs_root }}"
     release: "{{ raftfs_release }}"
-    wheel: "{{ raftfs_wheel_file.stat.checksum }}"
+    wheel: "{{ raftfs_wheel_sha256 }}"
     python: "{{ raftfs_python }}"
     config: "{{ raftfs_etc }}/node.toml"
     data_dir: "{{ raftfs_data_dir }}"
   register: raftfs_seen
+  ignore_unreachable: true
+  any_errors_fatal: false # or the play would end without the advice below
 
 - name: Read the controller's clock again
   ansible.builtin.set_fact:
     raftfs_time_after_s: "{{ now().timestamp() }}"
+  run_once: true
 
-- name: Require a supported operating system
+- name: Require that all hosts are reachable
   ansible.builtin.assert:
-    that:
-      - raftfs_seen.is_debian | bool
-      - raftfs_seen.has_systemd | bool
-      - raftfs_seen.python is version('3.11', '>=')
+    that: raftfs_dead | length == 0
     fail_msg: >-
-      {{ inventory_hostname }} must run Debian 12 or later, or Ubuntu 24.04 or later, with systemd and Python 3.11 or
-      later. It runs {{ raftfs_seen.system }} with Python {{ raftfs_seen.python }}.
+      No changes were made. Cannot inspect {{ raftfs_dead | join(', ') }}; see above. To maintain the other hosts, add
+      --limit '!{{ raftfs_dead | join(',!') }}'. If a member is permanently lost, run replace_node.yml or remove_node.yml.
     quiet: true
+  run_once: true
+  vars:
+    raftfs_dead: "{{ ansible_play_hosts_all | map('extract', hostvars) | rejectattr('raftfs_seen.time_s', 'defined')
+      | map(attribute='inventory_hostname') | list }}"
 
-- name: Require the configured Python interpreter
+- name: Check the operating system, Python and the network
   ansible.builtin.assert:
-    that: raftfs_seen.has_python | bool
-    fail_msg: "{{ raftfs_python }} was not found on {{ inventory_hostname }}. Install it, or set raftfs_python."
-    quiet: true
-
-- name: Check that all member addresses are reachable
-  ansible.builtin.assert:
-    that: raftfs_seen.silent | length == 0
-    fail_msg: "{{ inventory_hostname }} cannot reach {{ raftfs_seen.silent | join(', ') }}."
-    quiet: true
-
-# Otherwise, nodes that are started would wait for ever: for a quorum, or in a new cluster for all members.
-- name: Check that --limit does not exclude nodes needed to start the cluster
-  ansible.builtin.assert:
-    that: raftfs_left_out | length == 0
-      or 2 * (raftfs_elsewhere | length - raftfs_left_out | length + raftfs_with_data | length) > raftfs_members | length
-    fail_msg: >-
-      --limit excludes {{ raftfs_left_out | map(attribute='host') | join(', ') }}, where no node is running. A new
-      cluster needs all members to start, and an existing cluster needs a majority. Run this playbook without --limit
-      first.
+    that: raftfs_problems | length == 0
+    fail_msg: "{{ raftfs_problems | join('\n') }}"
     quiet: true
   vars:
-    raftfs_elsewhere: "{{ raftfs_members | rejectattr('host', 'in', ansible_play_hosts_all) | list }}"
-    raftfs_left_out: "{{ raftfs_elsewhere | raftfs_not_running(raftfs_seen.refused) }}"
-    raftfs_with_data: "{{ ansible_play_hosts | map('extract', hostvars, 'raftfs_seen') | map(attribute='identity') | select | list }}"
+    raftfs_problems: "{{ raftfs_seen | raftfs_host_problems(inventory_hostname, raftfs_python, raftfs_client_sources)
+      + raftfs_members | raftfs_network_problems(inventory_hostname,
+        dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, 'raftfs_seen')))) }}"
+
+- name: Require a choice of the interface for servers without access control
+  ansible.builtin.fail:
+    msg: >-
+      On {{ inventory_hostname }}, {{ raftfs_address }} is a loopback address or belongs to no interface. Without TLS and
+      access control, the servers do not listen on all interfaces by default. Set raftfs_listen.
+  when:
+    - raftfs_insecure | bool and raftfs_listen == '' and raftfs_seen.listen != raftfs_address
+    - group_names | intersect(['raftfs_nodes', 'raftfs_frontends', 'raftfs_s3', 'raftfs_webdav']) | length > 0
 
 - name: Check the clock skew
   ansible.builtin.assert:
@@ -84,22 +87,3 @@
       systemd-timesyncd or chrony. In a container, which uses the clock of its host, set raftfs_check_time_sync=false.
     quiet: true
   when: raftfs_check_time_sync | bool
-
-- name: Resolve the host names in raftfs_client_sources
-  ansible.builtin.command:
-    argv: [getent, ahosts, "{{ item }}"]
-  loop: "{{ raftfs_client_sources | raftfs_no_networks }}"
-  register: raftfs_named_sources
-  changed_when: false
-  failed_when: false
-  check_mode: false
-
-- name: Check that all client sources resolve
-  ansible.builtin.assert:
-    that: raftfs_no_sources | length == 0
-    fail_msg: >-
-      raftfs_client_sources contains invalid entries: {{ raftfs_no_sources | join(', ') }}. Use IP addresses, networks,
-      ranges (first-last), or host names that {{ inventory_hostname }} can resolve.
-    quiet: true
-  vars:
-    raftfs_no_sources: "{{ raftfs_named_sources.results | rejectattr('rc', 'equalto', 0) | map(attribute='item') }}"

@@ -1,10 +1,10 @@
 ---
 # survey.yml has set raftfs_has_moved. All steps can be repeated after an interruption.
-- name: Compute the checksum of the node configuration
-  ansible.builtin.import_tasks: wanted.yml
-  vars:
-    raftfs_service: node
-    raftfs_taken_in: "{{ raftfs_node_taken_in }}"
+- name: Check that the quorum does not need this member
+  ansible.builtin.assert:
+    that: raftfs_status | raftfs_can_stop(raftfs_me.id) | bool
+    fail_msg: "{{ raftfs_me.id }} was not moved, because {{ raftfs_quorum_advice }}"
+    quiet: true
 
 - name: Start the node at its new address
   ansible.builtin.systemd_service:
@@ -22,7 +22,7 @@
 - name: Wait for the node to catch up
   ansible.builtin.import_tasks: settled.yml
   vars:
-    raftfs_asked_url: "{{ raftfs_me.url }}"
+    raftfs_asked_url: "{{ raftfs_local_url }}"
 
 - name: Record the configuration that the service started with
   ansible.builtin.import_tasks: applied.yml

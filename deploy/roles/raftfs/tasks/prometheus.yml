@@ -26,15 +26,15 @@
   when: not raftfs_insecure | bool and raftfs_prometheus_trusted | length > 0
   vars:
     raftfs_prometheus_trusted: "{{ ['ca.crt', 'next/ca.crt', 'previous/ca.crt']
-      | map('regex_replace', '^', (raftfs_tls_dir | default(inventory_dir ~ '/pki')) ~ '/') | select('file') }}"
+      | map('regex_replace', '^', raftfs_tls_dir ~ '/') | select('file') }}"
 
 - name: Install the access token for scraping
   ansible.builtin.copy:
-    src: "{{ raftfs_tokens_dir }}/prometheus.token"
+    src: "{{ raftfs_tls_dir }}/prometheus.token"
     dest: "{{ raftfs_prometheus_dir }}/raftfs.token"
     owner: root
     group: "{{ raftfs_prometheus_group }}"
     mode: "0640"
   no_log: true
   diff: false
-  when: not raftfs_insecure | bool and (not ansible_check_mode or (raftfs_tokens_dir ~ '/prometheus.token') is file)
+  when: not raftfs_insecure | bool and (not ansible_check_mode or (raftfs_tls_dir ~ '/prometheus.token') is file)

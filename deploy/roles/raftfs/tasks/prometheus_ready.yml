@@ -16,3 +16,12 @@
       On {{ inventory_hostname }}, {{ raftfs_prometheus_lacks.stdout_lines | join(', and ') }}. Install Prometheus
       first, or correct the variable.
     quiet: true
+
+- name: Get the digest of the installed token
+  ansible.builtin.shell:
+    cmd: set -o pipefail; [ ! -e raftfs.token ] || tr -d '[:space:]' < raftfs.token | sha256sum
+    chdir: "{{ raftfs_prometheus_dir }}"
+    executable: /bin/bash
+  register: raftfs_prometheus_digest
+  changed_when: false
+  check_mode: false

@@ -8,6 +8,7 @@
     group: root
     mode: "0600"
   loop: "{{ raftfs_provider_secrets | list }}"
+  register: raftfs_secrets_written
   no_log: true
   diff: false
 
@@ -19,3 +20,4 @@
     group: root
     mode: "0644"
   loop: "{{ raftfs_provider_copies | list }}"
+  register: raftfs_copies_written

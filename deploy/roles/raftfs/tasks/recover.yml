@@ -10,7 +10,7 @@
 
 - name: Turn the selected survivor into a single-node cluster
   ansible.builtin.command:
-    argv: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--yes'] + raftfs_compared }}"
+    argv: "{{ raftfs_recover_words + ['--yes'] + raftfs_compared }}"
   register: raftfs_recovered
   changed_when: true
   when: raftfs_me.id == raftfs_best

@@ -13,7 +13,7 @@
   ansible.builtin.command:
     argv: ["{{ raftfs_command }}", token, list, --json]
   environment: "{{ raftfs_environment }}"
-  delegate_to: "{{ raftfs_members[0].host }}"
+  delegate_to: "{{ raftfs_live_host }}"
   register: raftfs_known
   changed_when: false
   failed_when: raftfs_known.rc != 0 and not ansible_check_mode
@@ -23,12 +23,19 @@
   vars:
     raftfs_tls_mine: node
 
-- name: Remount the filesystem
-  when: not ansible_check_mode and (not raftfs_mounted.stdout_lines | raftfs_mount_serves(raftfs_mount_words, raftfs_release_dir)
-    or not raftfs_insecure | bool and raftfs_mount_grants != [raftfs_mount_grant])
+- name: Check for a pending restart of raftfs-mount
+  ansible.builtin.set_fact:
+    raftfs_has_to_mount: "{{ raftfs_is_outdated }}"
+  changed_when: ansible_check_mode and raftfs_is_outdated | bool
   vars:
-    raftfs_mount_grants: "{{ raftfs_known.stdout | from_json | selectattr('name', 'equalto', raftfs_mount_name) | map(attribute='grants')
-      | first | default([]) }}"
+    raftfs_is_outdated: "{{ not raftfs_mounted.stdout_lines | raftfs_mount_serves(raftfs_mount_words, raftfs_release_dir)
+      or raftfs_known.rc | default(1) == 0 and raftfs_mount_grants != [raftfs_mount_grant] }}"
+    raftfs_mount_grants: "{{ raftfs_known.stdout | default('[]', true) | from_json | selectattr('name', 'equalto', raftfs_mount_name)
+      | map(attribute='grants') | first | default([]) }}"
+
+- name: Remount the filesystem
+  when: raftfs_has_to_mount | bool and not ansible_check_mode
+  vars:
     raftfs_mounted_at: "{{ raftfs_mounted.stdout_lines | last | quote }}"
   block:
     - name: Unmount the filesystem unless it is busy
@@ -66,7 +73,7 @@
           {% endif %}
           {{ raftfs_command }} mkdir --parents {{ raftfs_mount_path | quote }}
       environment: "{{ raftfs_environment }}"
-      delegate_to: "{{ raftfs_members[0].host }}"
+      delegate_to: "{{ raftfs_live_host }}"
       changed_when: true
       vars:
         raftfs_tls_mine: node

@@ -16,6 +16,7 @@
     group: root
     mode: "0600"
   loop: "{{ raftfs_other_files | list }}"
+  register: raftfs_other_written
   no_log: true
   diff: false
 

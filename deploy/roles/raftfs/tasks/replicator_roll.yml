@@ -4,7 +4,7 @@
   ansible.builtin.import_tasks: wanted.yml
 
 - name: Restart the service if needed
-  when: raftfs_has_to_start | bool and not ansible_check_mode
+  when: raftfs_wanted.has_to_start | bool and not ansible_check_mode
   block:
     - name: Activate the release
       ansible.builtin.import_tasks: switch.yml

@@ -1,12 +1,12 @@
 ---
 # Restarts a server without data (a frontend, or an endpoint for another protocol) if necessary. The play has `serial: 1`, so
-# that the other servers go on answering. raftfs_service and raftfs_taken_in_files: as in wanted.yml; raftfs_service_url: the
-# URL of the server; raftfs_service_ready: the path of its readiness check.
+# that the other servers go on answering. raftfs_service: as in wanted.yml; raftfs_service_port: the port of the server;
+# raftfs_service_ready: the path of its readiness check.
 - name: Check whether the service needs a restart
   ansible.builtin.import_tasks: wanted.yml
 
 - name: Restart the service if needed
-  when: raftfs_has_to_start | bool and not ansible_check_mode
+  when: raftfs_wanted.has_to_start | bool and not ansible_check_mode
   block:
     - name: Activate the release
       ansible.builtin.import_tasks: switch.yml
@@ -19,7 +19,8 @@
 
     - name: Wait until the service can reach the leader
       ansible.builtin.uri:
-        url: "{{ raftfs_service_url }}{{ raftfs_service_ready | default('/readyz?verbose') }}"
+        url: "{{ raftfs_scheme }}://{{ raftfs_local_address | raftfs_join_address(raftfs_service_port) }}\
+          {{ raftfs_service_ready | default('/readyz?verbose') }}"
         ca_path: "{{ omit if raftfs_insecure | bool else raftfs_tls_on_machine ~ '/ca.crt' }}"
         client_cert: "{{ raftfs_own ~ '.crt' if raftfs_require_client_cert | bool and not raftfs_insecure | bool else omit }}"
         client_key: "{{ raftfs_own ~ '.key' if raftfs_require_client_cert | bool and not raftfs_insecure | bool else omit }}"

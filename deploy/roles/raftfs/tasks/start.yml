@@ -1,6 +1,5 @@
 ---
-# Starts all nodes at the same time. A new cluster needs that, as a node without data votes only when it has heard from all
-# others; and so does one without a quorum.
+# Starts a node that joins the cluster.
 - name: Start the node
   ansible.builtin.systemd_service:
     name: raftfs-node.service
@@ -10,7 +9,7 @@
 - name: Wait until all members are available
   ansible.builtin.import_tasks: settled.yml
   vars:
-    raftfs_asked_url: "{{ raftfs_me.url }}"
+    raftfs_asked_url: "{{ raftfs_local_url }}"
 
 - name: Record the configuration that the service started with
   ansible.builtin.import_tasks: applied.yml

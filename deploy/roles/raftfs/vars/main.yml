@@ -1,4 +1,6 @@
 ---
+# Not ansible_managed, which an ansible.cfg may set to several lines, or to a text that changes with each run.
+raftfs_header: Ansible managed
 raftfs_etc: /etc/raftfs
 raftfs_tls_on_machine: "{{ raftfs_etc }}/tls"
 raftfs_command: "{{ raftfs_root }}/current/bin/raftfs"
@@ -6,6 +8,7 @@ raftfs_command: "{{ raftfs_root }}/current/bin/raftfs"
 raftfs_backup_report: /var/lib/raftfs-backup/report.json
 # A wheel's name is raftfs-VERSION-py3-none-any.whl.
 raftfs_release: "{{ (raftfs_wheel | basename ~ '--').split('-')[1] }}"
+raftfs_wheel_sha256: "{{ raftfs_wheel | raftfs_file_sha256(playbook_dir) }}"
 # The directory of this wheel, as the preflight has found it: another build of the same version may exist beside it.
 raftfs_release_name: "{{ (raftfs_seen | default({})).folder | default(raftfs_release) }}"
 raftfs_release_dir: "{{ raftfs_root }}/releases/{{ raftfs_release_name }}"
@@ -15,10 +18,33 @@ raftfs_packages_here: "{{ raftfs_packages + (['fuse3'] if inventory_hostname in 
 # The members in the inventory, without those that remove_node.yml removes.
 raftfs_members: >-
   {{ groups['raftfs_nodes'] | default([]) | reject('in', groups['raftfs_now_leaving'] | default([])) | list
-  | raftfs_members(hostvars, {'client_port': raftfs_client_port, 'peer_port': raftfs_peer_port,
-                              'scheme': 'http' if raftfs_insecure | bool else 'https'}) }}
+  | raftfs_members(hostvars, raftfs_member_defaults) }}
+# A port that the inventory sets for this host does not apply to the others.
+raftfs_member_defaults:
+  client_port: "{{ 7401 if 'raftfs_client_port' in hostvars[inventory_hostname] else raftfs_client_port }}"
+  peer_port: "{{ 7411 if 'raftfs_peer_port' in hostvars[inventory_hostname] else raftfs_peer_port }}"
+  scheme: "{{ raftfs_scheme }}"
+raftfs_scheme: "{{ 'http' if raftfs_insecure | bool else 'https' }}"
 raftfs_me: "{{ raftfs_members | selectattr('host', 'equalto', inventory_hostname) | first | default({}) }}"
 raftfs_urls: "{{ raftfs_members | map(attribute='url') }}"
+# The members that --limit excludes, and a member's host on which other hosts can have commands run.
+raftfs_excluded: "{{ raftfs_members | rejectattr('host', 'in', ansible_play_hosts_all) | list }}"
+raftfs_live_host: "{{ (raftfs_members | rejectattr('id', 'in', raftfs_members | raftfs_absent({}, raftfs_seen.closed)) | list
+  + raftfs_members) | map(attribute='host') | select('in', raftfs_hosts_in_run | intersect(groups['raftfs_nodes']) or groups['raftfs_nodes'])
+  | first }}"
+
+# The address that the servers listen on, and the one at which this host reaches them.
+raftfs_bind: "{{ raftfs_listen or raftfs_seen.listen | default(raftfs_address) }}"
+raftfs_local_address: |-
+  {%- if raftfs_seen.listen | default(raftfs_address) == raftfs_address -%}{{ raftfs_address }}
+  {%- elif raftfs_bind not in ['0.0.0.0', '::'] -%}{{ raftfs_bind }}
+  {%- elif raftfs_seen.reaches_itself -%}{{ raftfs_address }}
+  {%- else -%}{{ '::1' if ':' in raftfs_bind else '127.0.0.1' }}{%- endif -%}
+raftfs_local_url: "{{ raftfs_scheme }}://{{ raftfs_local_address | raftfs_join_address(raftfs_client_port) }}"
+raftfs_local_urls: "{{ raftfs_urls if raftfs_local_address == raftfs_address or inventory_hostname not in groups['raftfs_nodes']
+  else [raftfs_local_url] + raftfs_urls | reject('equalto', raftfs_me.url) | list }}"
+raftfs_node_listen: "{{ {} if raftfs_bind == raftfs_address else
+  {'client_listen': raftfs_bind | raftfs_join_address(raftfs_client_port), 'peer_listen': raftfs_bind | raftfs_join_address(raftfs_peer_port)} }}"
 
 # raftfs_witness by member ID, for the members that set it. It is not part of raftfs_me, because it needs no restart.
 raftfs_witness_chosen: "{{ raftfs_members | raftfs_witness_choices(hostvars) }}"
@@ -34,56 +60,44 @@ raftfs_tls_mine: "{{ 'node' if inventory_hostname in groups['raftfs_nodes'] | de
 
 # The environment variables with which the command on a machine finds the cluster.
 raftfs_environment: >-
-  {{ {'RAFTFS_ENDPOINTS': raftfs_urls | join(',')}
+  {{ {'RAFTFS_ENDPOINTS': raftfs_local_urls | join(',')}
   | combine({} if raftfs_insecure | bool else
             {'RAFTFS_CA': raftfs_tls_on_machine ~ '/ca.crt',
              'RAFTFS_CERT': raftfs_tls_on_machine ~ '/' ~ raftfs_tls_mine ~ '.crt',
              'RAFTFS_KEY': raftfs_tls_on_machine ~ '/' ~ raftfs_tls_mine ~ '.key'}) }}
 
-# The directory of the tokens, on the controller; the role raftfs_tls creates them there.
-raftfs_tokens_dir: "{{ raftfs_tls_dir | default(inventory_dir ~ '/pki') }}"
-raftfs_root_token_now: "{{ raftfs_root_token or (lookup('ansible.builtin.file', raftfs_tokens_dir ~ '/root.token')
-  if (raftfs_tokens_dir ~ '/root.token') is file else '') }}"
+raftfs_root_token_now: "{{ raftfs_root_token or (lookup('ansible.builtin.file', raftfs_tls_dir ~ '/root.token')
+  if (raftfs_tls_dir ~ '/root.token') is file else '') }}"
 raftfs_root_sha256: "{{ raftfs_root_token_now | hash('sha256') }}"
 
 # Exit codes after which systemd does not restart a server, as that would do harm or not help (see docs/reference/cli.md).
 raftfs_final_exit_codes: [2, 8, 9, 74]
 
-# The file with the digest of the inputs with which the running process was started, see wanted.yml.
-raftfs_applied_file: "{{ raftfs_etc }}/{{ raftfs_service | default('node') }}.applied"
+raftfs_best_answer: "{{ ansible_play_hosts | map('extract', hostvars, 'raftfs_asked') | raftfs_best_status }}"
+raftfs_quorum_advice: >-
+  the cluster would lose its quorum while another member is down. Repair that member, or run replace_node.yml or
+  remove_node.yml. Then run this playbook again.
 
-# The settings that a node reads only when it starts, besides its unit and certificates. If one of them changes, the node has
-# to restart. The other members are not among them, as their addresses are read from the log of the cluster.
-raftfs_node_taken_in: "{{ [raftfs_me, raftfs_cluster_id, raftfs_data_dir, raftfs_insecure | bool,
-  raftfs_require_client_cert | bool, raftfs_root_sha256, raftfs_requests_per_s | int, raftfs_node_settings, raftfs_node_times]
-  + [raftfs_public_url, raftfs_trusted_proxies, raftfs_backup_recipients, raftfs_providers, raftfs_provider_digests]
-  | select | list }}"
+# How long a running cluster must have no quorum before its members are restarted together.
+raftfs_outage_s_min: 15
 
-# The files of the identity providers: their names in raftfs_etc, and the digests of their contents.
+# The files of the identity providers, by their names in raftfs_etc.
 raftfs_provider_copies: "{{ raftfs_providers | raftfs_provider_copies }}"
 raftfs_provider_files: "{{ raftfs_provider_secrets | sort | map('regex_replace', '^(.+)$', 'provider-\\1.secret') | list
   + raftfs_provider_copies | list }}"
-raftfs_provider_digests: "{{ (raftfs_provider_secrets | dictsort | map('last') | map('string') | list
-  + query('ansible.builtin.file', *raftfs_provider_copies.values())) | map('hash', 'sha256') | list }}"
 
-raftfs_s3_bind: "{{ '[' ~ raftfs_s3_listen ~ ']' if ':' in raftfs_s3_listen else raftfs_s3_listen }}:{{ raftfs_s3_port }}"
-raftfs_s3_url: "{{ 'http' if raftfs_insecure | bool else 'https' }}://{{ '[' ~ raftfs_address ~ ']' if ':' in raftfs_address
-  else raftfs_address }}:{{ raftfs_s3_port }}"
-raftfs_webdav_bind: "{{ '[' ~ raftfs_webdav_listen ~ ']' if ':' in raftfs_webdav_listen else raftfs_webdav_listen }}:{{ raftfs_webdav_port }}"
-raftfs_webdav_url: "{{ 'http' if raftfs_insecure | bool else 'https' }}://{{ '[' ~ raftfs_address ~ ']' if ':' in raftfs_address
-  else raftfs_address }}:{{ raftfs_webdav_port }}"
+raftfs_s3_bind: "{{ raftfs_s3_listen | raftfs_join_address(raftfs_s3_port) }}"
+raftfs_webdav_bind: "{{ raftfs_webdav_listen | raftfs_join_address(raftfs_webdav_port) }}"
 
 # The arguments of the command that mounts the store. The last two are the source and the mount point.
 raftfs_mount_words: "{{ ['mount', '--foreground', '-o', (raftfs_mount_files + raftfs_mount_options) | join(',') or 'defaults',
-  raftfs_urls | join(',') ~ ':' ~ raftfs_mount_path, raftfs_mount_dir] }}"
+  raftfs_local_urls | join(',') ~ ':' ~ raftfs_mount_path, raftfs_mount_dir] }}"
 raftfs_mount_files: "{{ [] if raftfs_insecure | bool else ['ca=' ~ raftfs_tls_on_machine ~ '/ca.crt',
   'cert=' ~ raftfs_tls_on_machine ~ '/mount.crt', 'key=' ~ raftfs_tls_on_machine ~ '/mount.key'] }}"
 
 # The name under which the cluster knows a mount, and the rights of the mount.
 raftfs_mount_name: "mount-{{ inventory_hostname }}"
 raftfs_mount_grant: {role: "{{ 'reader' if 'ro' in raftfs_mount_options else 'writer' }}", prefix: "{{ raftfs_mount_path }}"}
-
-raftfs_names_known: "{{ (raftfs_known.stdout | from_json) | map(attribute='name') | list if raftfs_known.rc == 0 else [] }}"
 
 raftfs_restore_words: >-
   {{ [raftfs_command, 'backup', 'restore', raftfs_restore_from, '--json']
@@ -100,6 +114,7 @@ raftfs_lent_identity: /run/raftfs-restore.key
 # Commands that read the data of a node run as the user that owns them: root would leave files of its own there, which would
 # keep the node from starting.
 raftfs_as_user: [/usr/sbin/runuser, -u, "{{ raftfs_user }}", --, "{{ raftfs_command }}"]
+raftfs_recover_words: "{{ raftfs_as_user + ['recover', '--config', raftfs_etc ~ '/node.toml', '--verify'] }}"
 raftfs_compared: "{{ groups['raftfs_now_survivor'] | difference([inventory_hostname])
   | map('regex_replace', '^(.*)$', '--compare=' ~ raftfs_etc ~ '/survivor-\\1.json') | list }}"
 raftfs_best: "{{ (raftfs_chosen.stdout | from_json).choose }}"
@@ -121,7 +136,7 @@ raftfs_other_files: "{{ {'ca': raftfs_other_ca, 'token': raftfs_other_token, 'ce
 # How a replicator reaches its own site and the other one. The files are in raftfs_tls_on_machine.
 raftfs_sites:
   here:
-    urls: "{{ raftfs_urls }}"
+    urls: "{{ raftfs_local_urls }}"
     files: "{{ {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'replicator.crt', 'key': 'replicator.key'} }}"
   there:
     urls: "{{ raftfs_other_urls }}"
@@ -131,7 +146,7 @@ raftfs_sites:
 raftfs_pair: "{{ raftfs_sites_asked.results | raftfs_pair(raftfs_cluster_id) }}"
 
 # The options with which a member names its own cluster as a target.
-raftfs_as_target: "{{ {'urls': raftfs_urls, 'files': {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'node.crt', 'key': 'node.key'}}
+raftfs_as_target: "{{ {'urls': raftfs_local_urls, 'files': {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'node.crt', 'key': 'node.key'}}
   | raftfs_site_words('to', raftfs_tls_on_machine) }}"
 
 # For apply.yml and witness.yml. Check mode does not start a cluster. A new cluster with replicators is about to become a standby.

@@ -13,8 +13,7 @@ argument_specs:
         description: Port that the frontend listens on.
       raftfs_frontend_listen:
         type: str
-        default: "{{ raftfs_address }}"
-        description: Address that the frontend listens on.
+        description: Address that the frontend listens on. By default, raftfs_listen applies.
       raftfs_frontend_public_url:
         type: str
         default: ""

@@ -5,4 +5,4 @@
     tasks_from: check
   vars:
     raftfs_asked_words: [frontend, check, --config, /dev/stdin]
-    raftfs_asked_text: "{{ lookup('ansible.builtin.template', playbook_dir ~ '/roles/raftfs_frontend/templates/frontend.toml.j2') }}"
+    raftfs_asked_text: "{{ lookup('ansible.builtin.template', 'frontend.toml.j2') }}"

@@ -5,5 +5,4 @@
     tasks_from: roll
   vars:
     raftfs_service: frontend
-    raftfs_service_url: "{{ raftfs_frontend_url }}"
-    raftfs_taken_in_files: ["{{ raftfs_etc }}/frontend.toml"]
+    raftfs_service_port: "{{ raftfs_frontend_port }}"

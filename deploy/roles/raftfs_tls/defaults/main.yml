@@ -1,6 +1,11 @@
 ---
 # These variables are documented in meta/argument_specs.yml.
-raftfs_tls_dir: "{{ inventory_dir }}/pki"
+# Ansible reads every file below an inventory directory, and would take a token for a host name. It skips hidden ones.
+raftfs_tls_dir: >-
+  {%- set base = hostvars[groups['raftfs_nodes'][0]].inventory_dir -%}
+  {%- set is_ignored = '^pki$' in query('ansible.builtin.config', 'INVENTORY_IGNORE_PATTERNS') | flatten -%}
+  {%- set is_visible = (base ~ '/.pki') is not exists and ((base ~ '/pki') is exists or is_ignored) -%}
+  {{ base }}/{{ 'pki' if is_visible else '.pki' }}
 raftfs_tls_make: true
 raftfs_tls_command: raftfs
 raftfs_tls_ca_name: "{{ raftfs_cluster_id }} CA {{ now(utc=true, fmt='%Y-%m-%d %H:%M:%S') }}"

@@ -8,11 +8,17 @@ argument_specs:
     options:
       raftfs_tls_dir:
         type: path
-        default: "{{ inventory_dir }}/pki"
         description: >-
           Directory on the controller that contains ca.crt, and a NAME.crt and NAME.key for each service. NAME is the
           node ID for a member, and otherwise frontend-HOST, s3-HOST, webdav-HOST, backup-HOST, replicator-HOST or
-          mount-HOST (for hosts in raftfs_clients). Protect this directory, and keep it out of version control.
+          mount-HOST (for hosts in raftfs_clients). By default it is .pki or pki next to the inventory. Keep it out of
+          version control, unless its keys and tokens are encrypted (docs/operations/ansible-secrets.md).
+      raftfs_replace_secrets:
+        type: str
+        default: ""
+        description: >-
+          Comma-separated files in raftfs_tls_dir, such as root.token, or `all`. They overwrite the different secrets
+          that the hosts use, and are created if they are missing. Pass it with -e for one run of site.yml.
       raftfs_tls_make:
         type: bool
         default: true

@@ -1,0 +1,44 @@
+"""Runs the raftfs command of a wheel on the controller, as the hosts may not have that release yet.
+
+A task that is delegated to localhost would inherit the inventory's ``ansible_become``, connection and interpreter.
+
+Arguments: ``wheel``, ``arguments``, and optionally ``stdin``, ``environment`` and ``files``: the files that the
+arguments name, which may be encrypted with Ansible Vault. The caller judges ``rc``, ``stdout`` and ``stderr``.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from typing import Any
+
+from ansible.plugins.action import ActionBase
+
+
+class ActionModule(ActionBase):
+    _requires_connection = False
+
+    def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
+        super().run(tmp, task_vars)
+        given = self._task.args
+        # The administrator's own settings may be those of another cluster.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("RAFTFS_")}
+        environment |= {name: str(value) for name, value in given.get("environment", {}).items()}
+        environment["PYTHONPATH"] = self._loader.path_dwim(given["wheel"])
+        arguments = [str(argument) for argument in given["arguments"]]
+        try:
+            for file in filter(os.path.isfile, given.get("files", [])):
+                decrypted = self._loader.get_real_file(file)
+                arguments = [word.replace(file, decrypted) if word.endswith(file) else word for word in arguments]
+            done = subprocess.run(
+                [sys.executable, "-P", "-m", "raftfs_cli", *arguments],
+                input=str(given.get("stdin", "")),
+                env=environment,
+                capture_output=True,
+                encoding="utf-8",
+                check=False,
+            )
+        finally:
+            self._loader.cleanup_all_tmp_files()
+        return {"changed": False, "failed": False, "rc": done.returncode, "stdout": done.stdout, "stderr": done.stderr}

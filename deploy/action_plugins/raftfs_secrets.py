@@ -1,0 +1,425 @@
+"""Manages the controller's directory of secrets: the CA, certificates and tokens.
+
+Must never happen: a host's CA or token is overwritten because this controller lacks it or has an older one. A secret on
+a host may differ from the controller's only if the file ``retired`` lists it, or if the administrator names it.
+
+``state`` is one of:
+
+- ``compared``: fail unless the directory suits ``hosts``. Changes nothing.
+- ``issued``: create what ``hosts`` need, after the ``step`` of a CA rotation, if any. Returns the ``written`` names.
+- ``installed``: copy the files of ``host`` to it. Returns the changed ``paths``.
+
+A host is the value of ``raftfs_tls_needs`` (roles/raftfs_tls/vars/main.yml).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ansible import constants
+from ansible.errors import AnsibleActionFail, AnsibleError
+from ansible.parsing.vault import VaultLib, is_encrypted
+from ansible.plugins.action import ActionBase
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+CA = "ca.crt"
+NEXT_CA = "next/ca.crt"
+PREVIOUS_CA = "previous/ca.crt"
+RETIRED = "retired"
+GATEWAYS = ("s3", "webdav")
+SERVERS = ("node", "frontend", *GATEWAYS)
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+_HANDSHAKE_ROUNDS = 4
+
+Host = Mapping[str, Any]
+Part = Mapping[str, Any]
+"""One certificate of a host."""
+
+
+class Conflict(NamedTuple):
+    """A secret on a host that the controller's file ``name`` would overwrite."""
+
+    name: str
+    host: str
+    digests: Sequence[str]
+
+
+class Directory:
+    """The files. If one is encrypted with Ansible Vault, so are new keys and tokens."""
+
+    def __init__(self, path: Path, vault: VaultLib) -> None:
+        self.path = path
+        self._vault = vault
+
+    def read(self, name: str) -> str:
+        """Return the decrypted text of a file, or "" if it does not exist."""
+        try:
+            data = (self.path / name).read_bytes()
+        except FileNotFoundError:
+            return ""
+        try:
+            return (self._vault.decrypt(data) if is_encrypted(data) else data).decode()
+        except AnsibleError as error:
+            raise AnsibleActionFail(f"Cannot decrypt {self.path / name}. Pass its vault password. {error}") from None
+
+    def write(self, name: str, text: str) -> None:
+        """Replace a file atomically and durably."""
+        if not self.path.exists():
+            self.path.mkdir(mode=0o700, parents=True)
+            (self.path / ".gitignore").write_text("*\n")
+        path = self.path / name
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        is_secret = path.suffix in (".key", ".token")
+        with tempfile.NamedTemporaryFile(dir=path.parent, prefix=".", delete=False) as file:
+            file.write(self._encrypt(text) if is_secret else text.encode())
+            file.flush()
+            os.fchmod(file.fileno(), 0o600 if is_secret else 0o644)
+            os.fsync(file.fileno())
+        os.replace(file.name, path)
+        parent = os.open(path.parent, os.O_RDONLY)
+        try:
+            os.fsync(parent)
+        finally:
+            os.close(parent)
+
+    def trusted(self) -> str:
+        """Return the CAs that hosts trust. The one that issues certificates is first."""
+        texts = [self.read(name).rstrip() for name in (CA, NEXT_CA, PREVIOUS_CA)]
+        return "".join(f"{text}\n" for text in texts if text)
+
+    def _encrypt(self, text: str) -> bytes:
+        for path in (*self.path.glob("*.key"), *self.path.glob("*.token")):
+            if is_encrypted(data := path.read_bytes()):
+                _, vault_id, secret = self._vault.decrypt_and_get_vault_id(data)
+                return self._vault.encrypt(text, secret, vault_id)
+        return text.encode()
+
+
+class Comparison:
+    """Compares the directory with what the hosts have."""
+
+    def __init__(self, directory: Directory, given: Mapping[str, Any]) -> None:
+        self._directory = directory
+        self._given = given
+        self._retired = set(directory.read(RETIRED).split())
+
+    def problems(self) -> list[str]:
+        path = self._directory.path
+        hosts_by_name: dict[str, list[str]] = {}
+        for conflict in self.conflicts():
+            if not {"all", conflict.name} & set(self._given["replace"]):
+                hosts_by_name.setdefault(conflict.name, []).append(conflict.host)
+        problems = [self._describe(name, ", ".join(hosts)) for name, hosts in hosts_by_name.items()]
+        if problems:
+            advice = (
+                "Get the current secrets from whoever ran the playbooks last, or set raftfs_tls_dir. Only if they are "
+                f"lost, or to rotate them, run site.yml with -e raftfs_replace_secrets={','.join(hosts_by_name)}. "
+                "That locks out the clients that use the old ones (docs/operations/ansible-secrets.md)."
+            )
+            return [*problems, advice]
+        if not self._directory.read(CA) and not self._given["has_members"]:
+            return [f"{path / CA} is missing. Get the cluster's secrets, or set raftfs_tls_dir."]
+        if not self._given["make"]:
+            for host in self._given["hosts"]:
+                for part in host["parts"]:
+                    if reason := _why_unusable(self._directory, host, part):
+                        problems.append(f"{path / part['name']}.crt cannot be used: {reason}. Replace it.")
+        return problems
+
+    def conflicts(self) -> Iterator[Conflict]:
+        for host in self._given["hosts"]:
+            trusted = _fingerprints(host["installed"].get(CA, ""))
+            if not self._accepts_cas(trusted):
+                yield Conflict(CA, host["name"], trusted)
+            for name, digests in _tokens(host).items():
+                if digests and self._token_digest(name) not in digests and not self._retired.issuperset(digests):
+                    yield Conflict(name, host["name"], digests)
+            for part in host["parts"]:
+                # With the playbooks' own CA, such a certificate is issued anew.
+                if not self._given["make"] and _is_superseded(self._directory, host, part):
+                    yield Conflict(f"{part['name']}.crt", host["name"], [])
+
+    def _accepts_cas(self, installed: Sequence[str]) -> bool:
+        if not installed:
+            return True
+        current = set(_fingerprints(self._directory.read(CA)))
+        if not current:
+            return False
+        if self._retired.issuperset(installed):
+            return True
+        known = set(_fingerprints(self._directory.trusted()))
+        if not self._given["make"]:  # the administrator adds and removes CAs
+            return not known.isdisjoint(installed)
+        previous = set(_fingerprints(self._directory.read(PREVIOUS_CA)))
+        host_is_ahead = installed[0] not in current | previous or not previous.issubset(installed)
+        return not host_is_ahead and (known | self._retired).issuperset(installed)
+
+    def _token_digest(self, name: str) -> str:
+        if name == "root.token" and self._given["root_sha256"]:
+            return self._given["root_sha256"]
+        return hashlib.sha256(self._directory.read(name).strip().encode()).hexdigest()
+
+    def _describe(self, name: str, hosts: str) -> str:
+        if name == "root.token" and self._given["root_sha256"]:
+            return f"raftfs_root_token differs from the root token on {hosts}."
+        if self._directory.read(name):
+            return f"{self._directory.path / name} differs from the one in use on {hosts}."
+        return f"{self._directory.path / name} is missing, but is in use on {hosts}."
+
+
+class Issuer:
+    """Creates files with the raftfs command. In check mode, it only lists them in ``written``."""
+
+    def __init__(self, directory: Directory, given: Mapping[str, Any], check_mode: bool) -> None:
+        self._directory = directory
+        self._given = given
+        self._check_mode = check_mode
+        self.written: list[str] = []
+
+    def run(self) -> None:
+        given = self._given
+        for conflict in list(Comparison(self._directory, given).conflicts()):
+            if {"all", conflict.name} & set(given["replace"]):
+                self._retire(conflict.digests)
+        if given["make"]:
+            self._create_ca(CA)
+        if given["step"]:
+            self._rotate_ca(given["step"])
+        for host in given["hosts"]:
+            for part in host["parts"]:
+                if given["make"] and (given["renew"] or self._is_due(host, part)):
+                    self._issue(host, part)
+            for name in _tokens(host):
+                is_variable = name == "root.token" and given["root_sha256"]
+                if not is_variable and not self._directory.read(name):
+                    self._create([name], ["token", "new", name])
+
+    def _retire(self, digests: Sequence[str]) -> None:
+        if digests and not self._check_mode:
+            retired = {*self._directory.read(RETIRED).split(), *digests}
+            self._directory.write(RETIRED, "".join(f"{digest}\n" for digest in sorted(retired)))
+
+    def _create_ca(self, name: str) -> None:
+        if self._directory.read(name):
+            return
+        key = name.replace(".crt", ".key")
+        if self._directory.read(key):
+            raise AnsibleActionFail(f"{self._directory.path} has {key}, but no {name}. Restore it, or remove the key.")
+        self._create([key, name], ["certs", "ca", ".", "--name", self._given["ca_name"]])
+
+    def _rotate_ca(self, step: str) -> None:
+        """Each step can be repeated after an interruption."""
+        directory = self._directory
+        previous = directory.read(PREVIOUS_CA)
+        self.written.append(CA)
+        if self._check_mode:
+            return
+        if step == "trust" and not previous:
+            self._create_ca(NEXT_CA)
+        elif step == "issue":
+            if not previous:
+                directory.write(PREVIOUS_CA, directory.read(CA))
+            for name in ("ca.key", CA):
+                if text := directory.read(f"next/{name}"):
+                    directory.write(name, text)
+                    (directory.path / "next" / name).unlink()
+        elif step == "drop":
+            self._retire(_fingerprints(previous))
+            for name in ("next", "previous"):
+                with suppress(FileNotFoundError):
+                    shutil.rmtree(directory.path / name)
+
+    def _is_due(self, host: Host, part: Part) -> bool:
+        if _why_unusable(self._directory, host, part) or _is_superseded(self._directory, host, part):
+            return True
+        own = _certificates(self._directory.read(f"{part['name']}.crt"))[0]
+        names = own.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        issuers = {_key_id(ca) for ca in _certificates(self._directory.read(CA))}
+        return (
+            own.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier not in issuers
+            or not {str(name.value) for name in names}.issuperset(_names(host, part))
+            or _validity(own).end < datetime.now(UTC) + timedelta(days=float(host["days_left_min"]))
+        )
+
+    def _issue(self, host: Host, part: Part) -> None:
+        name = part["name"]
+        if CA not in self.written and not self._directory.read("ca.key"):
+            raise AnsibleActionFail(
+                f"{name} needs a new certificate, but {self._directory.path}/ca.key is missing. Restore it, or "
+                "replace the CA (docs/operations/ansible-secrets.md)."
+            )
+        options = [f"--days={host['days']}", *(f"--host={each}" for each in _names(host, part))]
+        self._create([f"{name}.key", f"{name}.crt"], ["certs", "issue", ".", name, *options], inputs=[CA, "ca.key"])
+
+    def _create(self, names: Sequence[str], arguments: Sequence[str], inputs: Sequence[str] = ()) -> None:
+        """Run a command among decrypted copies of ``inputs``, and keep the files ``names`` that it creates."""
+        if set(names) <= set(self.written):
+            return
+        self.written += names
+        if self._check_mode:
+            return
+        command = shutil.which(os.path.expanduser(self._given["command"]))
+        if command is None:
+            raise AnsibleActionFail("The controller has no raftfs command. Install raftfs, or set raftfs_tls_command.")
+        with tempfile.TemporaryDirectory(dir=constants.DEFAULT_LOCAL_TMP) as scratch:
+            for name in inputs:
+                Path(scratch, name).write_text(self._directory.read(name))
+            words = [os.path.abspath(command), *arguments]
+            done = subprocess.run(words, cwd=scratch, capture_output=True, text=True, check=False)
+            if done.returncode:
+                raise AnsibleActionFail(f"Cannot create {self._directory.path / names[-1]}: {done.stderr}")
+            for name in names:
+                self._directory.write(name, Path(scratch, Path(name).name).read_text())
+
+
+def files_to_install(directory: Directory, host: Host, user: str, planned: Sequence[str]) -> list[dict[str, Any]]:
+    """Return the files for the module raftfs_credentials. ``planned``: those that check mode has not written."""
+    files = [{"name": CA, "content": None if CA in planned else directory.trusted(), "mode": 0o644, "group": "root"}]
+    for part in host["parts"]:
+        service = part["file"]
+        access = {"crt": (0o644, "root"), "key": (0o600, "root")}
+        if service in (*SERVERS, "replicator"):
+            # All services have the same user, so a group that only this one has protects its key from the others.
+            access["key"] = (0o640, f"{user}-{service}")
+        if service in GATEWAYS:
+            access["token"] = (0o600, "root")
+        for kind, (mode, group) in access.items():
+            source = f"{part['name']}.{kind}"
+            content = None if source in planned else directory.read(source)
+            if content == "":
+                raise AnsibleActionFail(f"{directory.path / source} is missing or empty.")
+            files.append({"name": f"{service}.{kind}", "content": content, "mode": mode, "group": group})
+    return files
+
+
+def _tokens(host: Host) -> dict[str, list[str]]:
+    """Return the names of the tokens that a host needs, each with the digests of what it has now."""
+    tokens = {}
+    for part in host["parts"]:
+        if part["file"] == "node":
+            tokens["root.token"] = host["root_tokens"]
+        elif part["file"] in GATEWAYS:
+            tokens[f"{part['name']}.token"] = host["installed"].get(f"{part['file']}.token", "").split()
+    if host["is_prometheus"]:
+        tokens["prometheus.token"] = host["prometheus_tokens"]
+    return tokens
+
+
+def _names(host: Host, part: Part) -> list[str]:
+    """Only servers get host names. With those of a member on the same host, a client could take its place."""
+    return [part["name"], *part.get("names", []), *(host["names"] if part["file"] in SERVERS else [])]
+
+
+def _is_superseded(directory: Directory, host: Host, part: Part) -> bool:
+    """Return True if the host has a more recent certificate than the controller."""
+    own = _certificates(directory.read(f"{part['name']}.crt"))
+    installed = _certificates(host["installed"].get(f"{part['file']}.crt", ""))
+    return bool(own and installed) and _validity(installed[0]).start > _validity(own[0]).start
+
+
+def _why_unusable(directory: Directory, host: Host, part: Part) -> str | None:
+    """All servers load new certificates at once, so a wrong one must not reach them."""
+    chain = directory.read(f"{part['name']}.crt")
+    key = directory.read(f"{part['name']}.key")
+    if not _certificates(chain) or not key:
+        return "it or its key is missing"
+    if (end := _validity(_certificates(chain)[0]).end) < datetime.now(UTC):
+        return f"it expired on {end:%Y-%m-%d}"
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        with tempfile.NamedTemporaryFile("w", dir=constants.DEFAULT_LOCAL_TMP) as file:
+            file.write(f"{chain}\n{key}")
+            file.flush()
+            for context in (server, client):
+                context.load_cert_chain(file.name, password="")
+                context.load_verify_locations(cadata="\n".join(_CERTIFICATE.findall(directory.trusted())))
+        if part["file"] == "node":
+            server.verify_mode = ssl.CERT_REQUIRED
+            _handshake(server, client, part["name"])
+        if part["file"] in SERVERS:
+            _handshake(server, client, host["names"][0])
+    except (ssl.SSLError, ValueError) as error:
+        return str(error)
+    return None
+
+
+def _handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str) -> None:
+    """Connect the two in memory. Raises SSLError."""
+    requests = ssl.MemoryBIO()
+    responses = ssl.MemoryBIO()
+    ends = [
+        client.wrap_bio(responses, requests, server_hostname=str(name)),
+        server.wrap_bio(requests, responses, server_side=True),
+    ]
+    for end in ends * _HANDSHAKE_ROUNDS:
+        with suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+
+
+def _certificates(text: str) -> list[x509.Certificate]:
+    """Return the intact certificates in a PEM file."""
+    found = []
+    for block in _CERTIFICATE.findall(text):
+        with suppress(ValueError):
+            found.append(x509.load_pem_x509_certificate(block.encode()))
+    return found
+
+
+def _fingerprints(text: str) -> list[str]:
+    return [hashlib.sha256(one.public_bytes(serialization.Encoding.DER)).hexdigest() for one in _certificates(text)]
+
+
+def _key_id(ca: x509.Certificate) -> bytes:
+    return ca.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value.digest
+
+
+class _Validity(NamedTuple):
+    start: datetime
+    end: datetime
+
+
+def _validity(certificate: x509.Certificate) -> _Validity:
+    if hasattr(certificate, "not_valid_after_utc"):
+        return _Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+    # Debian 12 has cryptography 38.
+    return _Validity(certificate.not_valid_before.replace(tzinfo=UTC), certificate.not_valid_after.replace(tzinfo=UTC))
+
+
+class ActionModule(ActionBase):
+    def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
+        super().run(tmp, task_vars)
+        given = self._task.args["settings"] | self._task.args
+        path = Path(str(given["directory"]))
+        if not path.is_absolute():
+            raise AnsibleActionFail(f"raftfs_tls_dir is {path}. It must be an absolute path on the controller.")
+        directory = Directory(path, self._loader._vault)
+        if given["state"] == "compared":
+            if problems := Comparison(directory, given).problems():
+                return {"failed": True, "msg": "\n".join(["No changes were made.", *problems])}
+            return {"changed": False}
+        if given["state"] == "issued":
+            issuer = Issuer(directory, given, self._task.check_mode)
+            issuer.run()
+            return {"changed": bool(issuer.written), "written": issuer.written}
+        arguments = {
+            "directory": given["destination"],
+            "files": files_to_install(directory, given["host"], given["user"], given["planned"]),
+            "reload": [f"raftfs-{part['file']}" for part in given["host"]["parts"] if part["file"] in SERVERS],
+        }
+        try:
+            return self._execute_module("ansible.legacy.raftfs_credentials", arguments, task_vars=task_vars)
+        finally:
+            self._remove_tmp_path(self._connection._shell.tmpdir)

@@ -1,0 +1,3 @@
+---
+- name: Run backup.yml
+  ansible.builtin.import_playbook: ../backup.yml

@@ -1,0 +1,3 @@
+---
+- name: Run change_sites.yml
+  ansible.builtin.import_playbook: ../change_sites.yml

@@ -1,0 +1,3 @@
+---
+- name: Run doctor.yml
+  ansible.builtin.import_playbook: ../doctor.yml

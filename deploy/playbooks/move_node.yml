@@ -1,0 +1,3 @@
+---
+- name: Run move_node.yml
+  ansible.builtin.import_playbook: ../move_node.yml

@@ -1,0 +1,3 @@
+---
+- name: Run promote.yml
+  ansible.builtin.import_playbook: ../promote.yml

@@ -1,0 +1,3 @@
+---
+- name: Run reboot.yml
+  ansible.builtin.import_playbook: ../reboot.yml

@@ -1,0 +1,3 @@
+---
+- name: Run recover.yml
+  ansible.builtin.import_playbook: ../recover.yml

@@ -1,0 +1,3 @@
+---
+- name: Run rehearse_change.yml
+  ansible.builtin.import_playbook: ../rehearse_change.yml

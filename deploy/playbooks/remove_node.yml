@@ -1,0 +1,3 @@
+---
+- name: Run remove_node.yml
+  ansible.builtin.import_playbook: ../remove_node.yml

@@ -1,0 +1,3 @@
+---
+- name: Run restore.yml
+  ansible.builtin.import_playbook: ../restore.yml

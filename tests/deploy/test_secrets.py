@@ -1,0 +1,118 @@
+"""A controller with missing or stale secrets never overwrites those of the hosts."""
+
+from __future__ import annotations
+
+import hashlib
+import runpy
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftfs.common.net import certificates
+from raftfs.common.net.tokens import read_or_create_token
+from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.cluster  # the stage that has Ansible
+
+ADDRESS = "192.0.2.1"
+
+
+class Site:
+    """A controller's directory, and one member that has its secrets."""
+
+    def __init__(self, pki):
+        from ansible.parsing.vault import VaultLib, VaultSecret
+
+        self.pki = pki
+        self.plugin = runpy.run_path(str(ROOT / "deploy/action_plugins/raftfs_secrets.py"))
+        self.vault = VaultLib([("default", VaultSecret(b"password"))])
+        self.directory = self.plugin["Directory"](pki, self.vault)
+        self.host = {"name": "n1", "parts": [{"file": "node", "name": "n1"}], "names": [ADDRESS]}
+        self.host |= {"days": 365, "days_left_min": 30, "is_prometheus": False}
+        self.given = {"hosts": [self.host], "make": True, "has_members": True, "replace": [], "root_sha256": ""}
+        self.given |= {"command": Path(sys.executable).with_name("raftfs"), "ca_name": "CA", "step": "", "renew": False}
+        certificates.make_ca(pki)
+        certificates.issue(pki, "n1", hosts=[ADDRESS])
+        read_or_create_token(pki / "root.token")
+        self.install()
+
+    def install(self):
+        files = self.plugin["files_to_install"](self.directory, self.host, "raftfs", [])
+        self.host["installed"] = {file["name"]: file["content"] for file in files}
+        self.host["root_tokens"] = [hashlib.sha256(self.directory.read("root.token").strip().encode()).hexdigest()]
+
+    def problems(self, pki=None, **given):
+        directory = self.plugin["Directory"](pki or self.pki, self.vault)
+        return " ".join(self.plugin["Comparison"](directory, self.given | given).problems())
+
+    def issue(self, check_mode=False, **given):
+        issuer = self.plugin["Issuer"](self.directory, self.given | given, check_mode)
+        issuer.run()
+        return issuer.written
+
+
+@pytest.fixture
+def site(tmp_path):
+    return Site(tmp_path / "pki")
+
+
+@pytest.mark.parametrize("name", ["ca.crt", "root.token"])
+def test_missing_secret_is_replaced_only_by_name(site, name):
+    assert (site.problems(), site.issue()) == ("", [])
+    (site.pki / name).unlink()
+    assert f"{name} is missing, but is in use on n1" in site.problems(replace=["another.token"])
+    assert site.problems(replace=[name]) == ""
+
+
+def test_run_without_members_creates_no_ca(site, tmp_path):
+    assert "ca.crt is missing" in site.problems(tmp_path / "none", hosts=[], has_members=False)
+
+
+def test_rotated_token_reaches_a_late_host_and_cannot_be_reinstated(site, tmp_path):
+    stale = shutil.copytree(site.pki, tmp_path / "stale")
+    (site.pki / "root.token").unlink()
+    assert site.issue(replace=["root.token"]) == ["root.token"]
+    assert site.problems() == ""
+    site.install()
+    assert "root.token differs" in site.problems(stale)
+    assert "raftfs_root_token differs" in site.problems(root_sha256="0" * 64)
+
+
+def test_ca_rotation_resumes_at_each_step_and_outdates_earlier_copies(site, tmp_path):
+    certificates.make_ca(site.pki / "next")  # even with the name of the present one
+    copies = [shutil.copytree(site.pki, tmp_path / "first", ignore=shutil.ignore_patterns("next"))]
+    for step in ("trust", "issue", "drop"):
+        assert ("n1.crt" in site.issue(step=step)) is (step == "issue")
+        site.issue(step=step)
+        assert site.problems() == ""
+        site.install()
+        assert site.problems() == ""
+        assert all("ca.crt differs" in site.problems(copy) for copy in copies)
+        copies.append(shutil.copytree(site.pki, tmp_path / step))
+
+
+@pytest.mark.parametrize("fault", ["expired", "name", "key", "issuer"])
+def test_unusable_certificate_is_reissued_or_rejected(site, tmp_path, fault):
+    assert site.problems(make=False) == ""
+    certificates.make_ca(tmp_path)
+    certificates.issue(tmp_path, "n1", hosts=[ADDRESS])
+    if fault == "expired":
+        certificates.issue(site.pki, "n1", hosts=[ADDRESS], days=1e-12, replace=True)
+    elif fault == "name":
+        certificates.issue(site.pki, "n1", replace=True)
+    else:
+        shutil.copy(tmp_path / "n1.key", site.pki)
+    if fault == "issuer":
+        shutil.copy(tmp_path / "n1.crt", site.pki)
+    assert "n1.crt cannot be used" in site.problems(make=False)
+    assert site.issue(check_mode=True) == ["n1.key", "n1.crt"]
+
+
+def test_expiring_certificate_is_renewed_and_its_key_is_encrypted_like_that_of_the_ca(site):
+    certificates.issue(site.pki, "n1", hosts=[ADDRESS], days=29, replace=True)
+    (site.pki / "ca.key").write_bytes(site.vault.encrypt((site.pki / "ca.key").read_text()))
+    assert site.issue() == ["n1.key", "n1.crt"]
+    assert (site.pki / "n1.key").read_text().startswith("$ANSIBLE_VAULT")
+    assert site.issue() == []
