@@ -147,7 +147,15 @@ async def test_substitute_stores_the_chunk_of_a_full_owner(five: FakeCluster) ->
     full = min(owners_of(five, hash_chunk(data)))
     five.volumes[full].free_bytes = 0
     five.spaces[full].measure()
-    await five.put("/f", data)
+    # A write that has its quorum before the rejection arrives leaves the third replica to the background repair.
+    others = owners_of(five, hash_chunk(data)) - {full}
+    for name in others:
+        five.network.block(name, "chunk.put")
+    put = asyncio.create_task(five.put("/f", data))
+    await until(lambda: len(members_with(five, hash_chunk(data))) == 1)
+    for name in others:
+        five.network.unblock(name, "chunk.put")
+    await put
     has = members_with(five, hash_chunk(data))
     assert len(has) == 3
     assert full not in has
