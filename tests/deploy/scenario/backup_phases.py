@@ -101,6 +101,6 @@ async def _expect_files(client: AsyncClient) -> None:
 
 
 def expect_output(recap: PlaybookResult, text: str) -> None:
-    """Raise ``CheckFailed`` unless the playbook's output contains ``text``, ignoring Ansible's line wrapping."""
-    if text not in " ".join(recap.output.split()):
+    """Raise ``CheckFailed`` unless the playbook's output contains ``text``, ignoring YAML's wrapping and quoting."""
+    if text not in " ".join(recap.output.replace("''", "'").split()):
         raise CheckFailed(f"the playbook did not say {text!r}:\n{recap.output[-2000:]}")
