@@ -22,6 +22,7 @@ from tests.deploy.machines import Groups, render_inventory
 DEPLOY: Final = ROOT / "deploy"
 ANSIBLE_BIN: Final = Path(os.environ.get("RAFTFS_TEST_ANSIBLE_BIN") or Path(sys.executable).parent)
 _PLAYBOOK_S_MAX: Final = 900.0
+_CONCURRENT_RUNS_MAX: Final = 4  # with more, sudo can wait for a core for longer than Ansible waits for sudo
 _SHOWN_LINES: Final = 60
 _RECAP: Final = re.compile(r"^(\S+)\s+: ok=(\d+)\s+changed=(\d+)\s+unreachable=(\d+)\s+failed=(\d+)", re.MULTILINE)
 
@@ -86,6 +87,7 @@ class AnsibleController:
         self._fleet, self._folder = fleet, folder
         self._project = project
         self._count = 0
+        self._slots = asyncio.Semaphore(_CONCURRENT_RUNS_MAX)
         folder.mkdir(parents=True, exist_ok=True)
 
     async def play(
@@ -115,7 +117,8 @@ class AnsibleController:
         if extra:
             command += ["--extra-vars", json.dumps(extra)]
         log = self._folder / f"{name}.log"
-        code = await self._run(command, log, kill)
+        async with self._slots:
+            code = await self._run(command, log, kill)
         output = log.read_text(errors="replace")
         if code is None or (code != 0) != must_fail:
             end = "\n".join(output.splitlines()[-_SHOWN_LINES:])
