@@ -102,7 +102,7 @@ argument_specs:
         type: str
         default: ""
         description: >-
-          The initial access token, which has full permissions. Generate one with `raftfs token new` and keep it in
+          The initial access token, which has full permissions. Generate one with `raftfs token generate` and keep it in
           Ansible Vault, for example. If empty, root.token in raftfs_tls_dir on the controller is used, and created if
           necessary. Nodes receive only its SHA-256 hash.
       raftfs_requests_per_s:
@@ -469,7 +469,7 @@ argument_specs:
         elements: str
         default: []
         description: >-
-          Additional options for `raftfs follow`, such as --rate=08:00-18:00=5M, --jobs=4 or --without=quotas
+          Additional options for `raftfs replicate run`, such as --rate=08:00-18:00=5M, --jobs=4 or --without=quotas
           (docs/operations/replication.md).
       raftfs_follow_lag_s_max:
         type: int

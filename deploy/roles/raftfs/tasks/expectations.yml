@@ -92,7 +92,7 @@
   ansible.builtin.assert:
     that: not raftfs_has_data or raftfs_role_now == 'learner'
     fail_msg: >-
-      {{ raftfs_me.id }} has data in {{ raftfs_data_dir }}. If raftfs fsck reports that the data is intact,
+      {{ raftfs_me.id }} has data in {{ raftfs_data_dir }}. If raftfs cluster fsck reports that the data is intact,
       {{ 'start the node' if raftfs_seen.wheel in ['', raftfs_wheel_sha256] else 'run rolling_upgrade.yml to upgrade and start the node' }}.
       To replace a lost member, the node must be stopped and its data directory must be empty.
     quiet: true

@@ -49,7 +49,7 @@
 - name: Validate the root token
   ansible.builtin.assert:
     that: raftfs_root_token is match('^(raftfs_[A-Za-z0-9_-]{43})?$')
-    fail_msg: "raftfs_root_token is not a valid raftfs token. Generate one with `raftfs token new FILE`."
+    fail_msg: "raftfs_root_token is not a valid raftfs token. Generate one with `raftfs token generate FILE`."
     quiet: true
   run_once: true
   no_log: true

@@ -20,7 +20,7 @@
       {{ [raftfs_pair.says] if raftfs_pair.target == ''
       else ['Cannot measure the replication lag: ' ~ raftfs_measured.stderr] if raftfs_measured.rc != 0
       else ['The initial copy is not complete, so the standby is missing files.'] if raftfs_target.revision is none
-      else ['Files that failed to replicate: ' ~ raftfs_target.failed_files ~ '. Run `raftfs follow --status` to list them.']
+      else ['Files that failed to replicate: ' ~ raftfs_target.failed_files ~ '. Run `raftfs replicate status` to list them.']
       if raftfs_target.failed_files | default(0) > 0
       else ['The replication lag is unknown. See `journalctl -u raftfs-replicator` on the replicator hosts.'] if raftfs_target.lag is none
       else ['The standby is ' ~ raftfs_target.lag.seconds | round | int ~ ' s behind the source.']
