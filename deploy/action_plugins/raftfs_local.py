@@ -9,11 +9,24 @@ arguments name, which may be encrypted with Ansible Vault. The caller judges ``r
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
+from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
 from ansible.plugins.action import ActionBase
+
+
+def _find_python(command: str) -> str:
+    """Return an interpreter that has the libraries of raftfs. That of a distribution's Ansible lacks them."""
+    program = shutil.which(os.path.expanduser(command))
+    if find_spec("raftfs") is None and program is not None:
+        python = Path(program).resolve().with_name("python3")
+        if python.exists():
+            return str(python)
+    return sys.executable
 
 
 class ActionModule(ActionBase):
@@ -27,12 +40,13 @@ class ActionModule(ActionBase):
         environment |= {name: str(value) for name, value in given.get("environment", {}).items()}
         environment["PYTHONPATH"] = self._loader.path_dwim(given["wheel"])
         arguments = [str(argument) for argument in given["arguments"]]
+        python = _find_python(self._templar.template((task_vars or {}).get("raftfs_tls_command", "raftfs")))
         try:
             for file in filter(os.path.isfile, given.get("files", [])):
                 decrypted = self._loader.get_real_file(file)
                 arguments = [word.replace(file, decrypted) if word.endswith(file) else word for word in arguments]
             done = subprocess.run(
-                [sys.executable, "-P", "-m", "raftfs_cli", *arguments],
+                [python, "-P", "-m", "raftfs_cli", *arguments],
                 input=str(given.get("stdin", "")),
                 env=environment,
                 capture_output=True,
