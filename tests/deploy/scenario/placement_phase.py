@@ -71,6 +71,8 @@ async def cluster_lifecycle(trial: Scenario) -> None:
     await _lose_half(site)
     await site.wait_healthy()
     await _check_files_and_replicas(site, writer.files)
+    for name in site.members:  # no later phase uses these machines, and CPU is scarce
+        await asyncio.to_thread(site.machine(name).cut_power)
 
 
 async def _lose_half(site: ManagedCluster) -> None:
