@@ -330,8 +330,8 @@ groups:
         annotations:
           summary: The TLS certificate of {{ $labels.instance }} ({{ $labels.listener }}) expires in {{ $value | humanizeDuration }}
           description: >-
-            If the cluster was deployed with the Ansible playbooks, run `site.yml`, which issues a new certificate and
-            performs a rolling restart. Otherwise, replace the certificate files; the server reloads them automatically.
+            If the cluster was deployed with the Ansible playbooks, run `site.yml`, which issues a new certificate
+            without a restart. Otherwise, replace the certificate files; the server reloads them automatically.
 
       - alert: RaftfsCertificateRefused
         expr: increase(raftfs_certificate_reload_failures_total[1h]) > 0
