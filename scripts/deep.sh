@@ -76,7 +76,10 @@ syncs() { # clients that are killed, lose power or run out of space; the model o
         "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20
 }
 
-machines() { scripts/clients.sh && "$bin/python" -m tests.deploy; }
+machines() { # all phases, and the first ones again with Debian's Ansible
+    scripts/clients.sh && scripts/packages.sh --ansible && "$bin/python" -m tests.deploy &&
+        RAFTFS_TEST_ANSIBLE_BIN=/usr/bin "$bin/python" -m tests.deploy --only mistakes check-bare deploy full
+}
 
 kubernetes() { scripts/clients.sh --kubernetes && "$bin/python" -m tests.kubernetes; }
 

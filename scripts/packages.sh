@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Install the Debian packages that tests need and that are missing here. Needs root. With --base, install only make
-# and the venv module of Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs.
+# and the venv module of Debian's Python. With --wine, install what scripts/wine.sh needs instead of the tests' programs,
+# and with --ansible, Debian's Ansible.
 set -euo pipefail
 
 missing=()
@@ -60,6 +61,7 @@ if [ "${1:-}" = --wine ]; then
     [ -x /usr/lib/wine/wine64 ] || missing+=(wine64)
     need x86_64-w64-mingw32-ld binutils-mingw-w64-x86-64
 fi
+[ "${1:-}" != --ansible ] || need /usr/bin/ansible-playbook ansible-core
 need make make
 /usr/bin/python3 -c "import ensurepip" 2>/dev/null || missing+=(python3-venv)
 
