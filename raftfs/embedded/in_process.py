@@ -58,7 +58,7 @@ class InProcessNode(Node):
         # Never finalize the node here: SQLite writes to a database when it closes the last connection.
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
         lock = None
-        with suppress(OSError):  # the node has not created it yet
+        with suppress(FileNotFoundError):  # the node has not created it yet
             lock = self._lock_file.stat()
         outgoing = self.outgoing_descriptors()
         for fd, file in forks.list_descriptors().items():
