@@ -23,8 +23,8 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.routing.member_ranking import MemberRanking
 from raftfs.client.options import Options
+from raftfs.common.backoff import Backoff
 from raftfs.common.net.addresses import in_the_clear
-from raftfs.common.outgoing.node_backoff import Backoff
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress

@@ -15,6 +15,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
@@ -99,7 +100,8 @@ class FileLockService:
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""
-        loop, backoff_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
+        backoff = Backoff(limits.RECALL_LOOK_S_MIN, limits.RECALL_LOOK_S_MAX, factor=1.2)
+        loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
             if loop.time() >= deadline_s:
@@ -111,8 +113,7 @@ class FileLockService:
                 )
             with suppress(RaftfsError):
                 await self._exchange_recalls_with_leader(found.token, found.number)
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(1.2 * backoff_s, limits.RECALL_LOOK_S_MAX)
+            await backoff.sleep()
 
     async def _exchange_recalls_with_leader(self, token: int, number: int | None) -> list[int]:
         """Recall delegation ``number``, if given, of lease ``token`` on the leader. List the lease's recalls."""
