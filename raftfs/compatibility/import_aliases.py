@@ -46,6 +46,7 @@ _RENAMED: Final = {
     "listener": "common.net.listener",
     "net.fileparts": "common.net.file_parts",
     "outgoing.links": "common.outgoing.multiplexing",
+    "outgoing.node_backoff": "common.backoff",
     "procfs": "client.procfs",
     "rates": "common.http.rate_limits",
     "server.api.access.policy_translation": "server.api.access.access_policy_translation",
