@@ -14,7 +14,7 @@ import yaml
 
 from raftfs.common import encryption
 from raftfs.copying import backup
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
 
 __all__ = ["clusters"]

@@ -17,7 +17,7 @@ from raftfs_cli.commands.files import trash
 from raftfs_cli.main import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from raftfs.interfaces.s3.admission import S3AdmissionPolicy
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from tests.docs.conftest import code_blocks
-from tests.http.test_admission import SIZES, RecordingApp, Site, until
+from tests.common.http.test_admission import SIZES, RecordingApp, Site, until
 from tests.support.clusters import run_cluster
 from tests.support.raw_http import request
 from tests.system.operations.test_reverse_proxy import MANUAL_PAGE, running_proxy

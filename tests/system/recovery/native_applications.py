@@ -17,7 +17,7 @@ import pytest
 from raftfs import Client, LifecycleRule, errors
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.models.buckets import CorsRule, HistoryPolicy, PublicAccessBlock
-from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 from tests.support.http_requests import send
 from tests.system.recovery.responses import Responses, fingerprint
 

@@ -19,7 +19,7 @@ from raftfs.copying import backup
 from raftfs.copying.replication import follow
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from tests.portable.conftest import ROOT_TOKEN, Clusters
+from tests.copying.portable.conftest import ROOT_TOKEN, Clusters
 from tests.support.s3_requests import Key, Request
 from tests.support.seeds import choose_seed
 from tests.support.stages import quick_first

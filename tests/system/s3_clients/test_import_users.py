@@ -17,7 +17,7 @@ from minio.credentials import StaticProvider
 from raftfs import AsyncClient
 from raftfs.copying.migration import Difference, ImportReport, S3Source, import_buckets
 from raftfs.copying.migration.report import DELETED_AT_SOURCE
-from tests.s3.conftest import Endpoint, run_endpoint
+from tests.interfaces.s3.conftest import Endpoint, run_endpoint
 from tests.system.s3_clients import servers
 
 

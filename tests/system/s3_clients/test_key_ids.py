@@ -16,7 +16,7 @@ from raftfs import Client, LocalCluster, errors
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.clusters import run_raftfs
 from tests.system.s3_clients import servers
 from tests.system.s3_clients.conftest import Shell

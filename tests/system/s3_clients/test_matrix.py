@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.s3.test_notifications import wait_for
+from tests.interfaces.s3.test_notifications import wait_for
 from tests.support.host_resources import skip_unsupported
 from tests.support.processes import background_process
 from tests.support.repository import ROOT

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.s3.conftest import run_endpoint
-from tests.s3.test_notifications import Receiver, notifying_gateway, receiver, secret
+from tests.interfaces.s3.conftest import run_endpoint
+from tests.interfaces.s3.test_notifications import Receiver, notifying_gateway, receiver, secret
 from tests.support.iam_policies import allow, policy
 from tests.support.repository import ROOT
 from tests.system.s3_clients import servers

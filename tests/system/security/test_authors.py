@@ -13,7 +13,7 @@ import urllib3
 from raftfs import Client, errors, limits
 from raftfs.common.protocol.headers import AUTHOR, WANTS_AUTHORS
 from raftfs.models import Author
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.system.security.test_permissions_by_interface import (
     INTERFACES,
     S3,

@@ -14,7 +14,7 @@ import pytest
 from fsspec import filesystem
 
 from raftfs import Client, Entry, errors
-from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 from tests.system.security.test_permissions_by_interface import (
     S3,
     Api,

@@ -40,7 +40,7 @@ from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import DENIED
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.system.security.token_requests import AUTH, ROOT
 

@@ -15,7 +15,7 @@ from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.models.iam_policy import CANNED_POLICIES
-from tests.portable.conftest import Clusters
+from tests.copying.portable.conftest import Clusters
 from tests.support.iam_policies import allow, deny, policy
 
 SECRET = "correct horse"

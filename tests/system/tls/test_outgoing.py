@@ -22,7 +22,7 @@ from raftfs import LocalCluster, errors
 from raftfs.common.net import certificates
 from raftfs.copying.replication.bucket import Bucket
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import skip_unless_mountable, wait_until_mounted
+from tests.interfaces.mount.conftest import skip_unless_mountable, wait_until_mounted
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.support.http_requests import send

@@ -26,8 +26,8 @@ from raftfs.copying.replication import follow
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
-from tests.backup.builders import read_local_files
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.backup.builders import read_local_files
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.releases import RELEASES, extract_release

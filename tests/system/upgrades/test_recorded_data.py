@@ -19,7 +19,7 @@ from raftfs.copying import backup
 from raftfs.errors import Forbidden, ObjectLocked
 from raftfs.server.offline import fsck
 from raftfs.testing import LocalCluster
-from tests.portable.conftest import ROOT_TOKEN, Clusters, clusters
+from tests.copying.portable.conftest import ROOT_TOKEN, Clusters, clusters
 from tests.support.issuer import Issuer
 from tests.support.releases import released_formats
 from tests.system.upgrades.recorded_data import (

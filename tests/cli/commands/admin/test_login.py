@@ -39,7 +39,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 from tests.docs.conftest import code_blocks
-from tests.mount.conftest import skip_unless_mountable, wait_until_mounted
+from tests.interfaces.mount.conftest import skip_unless_mountable, wait_until_mounted
 from tests.support import identity_providers
 from tests.support.clusters import wait_until
 from tests.support.issuer import Issuer

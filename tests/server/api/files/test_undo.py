@@ -18,7 +18,7 @@ from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
 from raftfs.models.undo import UndoResult
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
-from tests.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.system.security.token_requests import AUTH, ROOT, send
 
 DAY_MS = 86_400_000
