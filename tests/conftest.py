@@ -26,7 +26,14 @@ TESTS_ROOT = Path(__file__).parent
 # These start first, in this order, so that no core idles while a long test finishes at the end of a stage.
 SLOWEST_TESTS = tuple(
     f"tests/{name}"
-    for name in ("system/smoke/", "docs/test_documents.py", "interfaces/mount/test_faults.py", "system/", "server/dashboard/", "interfaces/mount/")
+    for name in (
+        "system/smoke/",
+        "docs/test_documents.py",
+        "interfaces/mount/test_faults.py",
+        "system/",
+        "server/dashboard/",
+        "interfaces/mount/",
+    )
 )
 # These install packages from an index, or run foreign clients that may insist on finding CAs.
 SYSTEM_CA_TEST_DIRS = tuple(

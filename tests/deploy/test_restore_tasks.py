@@ -24,7 +24,7 @@ ROLE = DEPLOY / "roles/raftfs"
 
 async def back_up(url, token, directory):
     async with AsyncClient(url, token=f"@{token}") as client:
-        await client.token_create("app", ["reader:/"])
+        await client.admin.tokens.create("app", ["reader:/"])
         await backup.create(client, directory)
 
 
@@ -59,7 +59,7 @@ def test_private_key_is_lent_to_the_host_only_for_the_restore(tmp_path):
         process = start_playbook(tmp_path, str(tmp_path / "play.yml"), "--diff", "--extra-vars", json.dumps(given))
         output, _ = process.communicate(timeout=300)
         assert process.returncode == 0, output
-        assert [one.name for one in root.token_list()] == ["app"]
+        assert [one.name for one in root.admin.tokens.list()] == ["app"]
     assert "restored 1 credential (app)" in output
     assert "AGE-SECRET-KEY" not in output
     assert list(lent.iterdir()) == []

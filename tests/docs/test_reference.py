@@ -204,4 +204,6 @@ def test_each_posix_feature_of_the_mount_has_its_tests() -> None:
     section = text.split("## POSIX compatibility\n")[1].split("\n#")[0]
     _header, _rule, *features = re.findall(r"^\| (.+?) \|", section, flags=re.MULTILINE)
     assert features == list(MOUNT_FEATURES)
-    assert [test for test in chain(*MOUNT_FEATURES.values()) if not _test_exists(f"`tests/interfaces/mount/{test}`")] == []
+    assert [
+        test for test in chain(*MOUNT_FEATURES.values()) if not _test_exists(f"`tests/interfaces/mount/{test}`")
+    ] == []

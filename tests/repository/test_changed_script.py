@@ -21,8 +21,14 @@ EVERYTHING = ["make test", "make test-cluster", "make test-clients", "make test-
     ("paths", "expected"),
     [
         ([], ["make test"]),
-        (["raftfs/server/dashboard/a.js"], ["make test", "make test-cluster", "make test-deep PARTS=tests/server/dashboard"]),
-        (["tests/interfaces/s3/gone/test_a.py"], ["make test", "make test-cluster", "make test-deep PARTS=tests/interfaces/s3"]),
+        (
+            ["raftfs/server/dashboard/a.js"],
+            ["make test", "make test-cluster", "make test-deep PARTS=tests/server/dashboard"],
+        ),
+        (
+            ["tests/interfaces/s3/gone/test_a.py"],
+            ["make test", "make test-cluster", "make test-deep PARTS=tests/interfaces/s3"],
+        ),
         (["tests/windows/a.py", "tests/kubernetes/a.py"], ["make test", "make test-deep PARTS=kubernetes windows"]),
         (["docs/design/index.md", "raftfs/new_package/a.py"], EVERYTHING),
         (["tests/conftest.py"], EVERYTHING),

@@ -16,4 +16,7 @@ def test_durations_include_fixtures_and_are_grouped_by_directory():
         report("tests/system/tls/test_peers.py::test_rotation", "setup", 4.0),
         report("tests/system/tls/test_peers.py::test_rotation", "call", 0.5),
     ]
-    assert duration_table(reports) == ["    4.5 s     1 tests  tests/system/tls", "    3.0 s     2 tests  tests/interfaces/s3"]
+    assert duration_table(reports) == [
+        "    4.5 s     1 tests  tests/system/tls",
+        "    3.0 s     2 tests  tests/interfaces/s3",
+    ]

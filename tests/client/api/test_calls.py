@@ -231,7 +231,7 @@ async def test_reads_work_at_every_consistency_level(fs: AsyncClient, folder: st
 
 
 async def test_cluster_status_reports_the_leader_and_quorum(fs: AsyncClient, server_url: str) -> None:
-    status = await fs.cluster_status()
+    status = await fs.admin.cluster.status()
     assert status.leader is not None
     assert (status.leader.url, status.quorum) == (server_url, True)
 

@@ -235,7 +235,7 @@ async def test_client_returns_to_the_leader_of_a_slow_cluster_and_stays(site: Sc
 
 async def test_discovery_does_not_queue_behind_slow_requests(site: ScriptedCluster, fs: AsyncClient) -> None:
     site.frontend.play(never_respond)
-    waiting = [asyncio.create_task(fs.cluster_status()) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
+    waiting = [asyncio.create_task(fs.admin.cluster.status()) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
     await until(lambda: len(site.frontend.seen) >= limits.CLIENT_CONNECTIONS_MAX)
     await fs.write("/f", BIG)
     assert site.leader.seen

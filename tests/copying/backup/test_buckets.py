@@ -18,35 +18,35 @@ __all__ = ["sites"]
 async def test_a_restored_bucket_keeps_its_versioning_and_ids(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
     old, new = sites
     await old.write("/docs/before", b"0", parents=True)
-    await old.set_bucket("docs", versioning="Enabled", tags={"team": "a"})
-    await old.set_history_policy("/docs", HistoryPolicy(versions=50))
+    await old.buckets.set("docs", versioning="Enabled", tags={"team": "a"})
+    await old.admin.history_policies.set("/docs", HistoryPolicy(versions=50))
     await old.write("/docs/plan", b"1")
     current = await old.write("/docs/plan", b"2", public=True)
     await backup.create(old, tmp_path / "backup")
     with closing(backup.open_source(tmp_path / "backup")) as source:
         assert (await backup.restore(new, source)).notes == ()
         assert (await backup.restore(new, source)).written == 0
-    bucket = await new.bucket("docs")
+    bucket = await new.buckets.show("docs")
     assert (bucket.versioning, bucket.tags) == ("Enabled", {"team": "a"})
     assert bucket.history_policy == HistoryPolicy(versions=50)
     assert (await new.stat("/docs/before")).version_id == "null"
     assert (await new.write("/docs/plan", b"3")).revision > limits.RECOVERY_GAP_REVISIONS
-    assert (await new.history("/docs/plan")).versions[1].version_id == current.version_id
+    assert (await new.history.list("/docs/plan")).versions[1].version_id == current.version_id
 
 
 async def test_restoring_paths_leaves_an_existing_bucket_alone(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
     site, _ = sites
-    await site.create_bucket("docs", versioning="Suspended", tags={"team": "a"})
+    await site.buckets.create("docs", versioning="Suspended", tags={"team": "a"})
     await site.write("/docs/plan", b"1")
     await backup.create(site, tmp_path / "backup")
-    await site.set_bucket("docs", versioning="Enabled", tags=None)
+    await site.buckets.set("docs", versioning="Enabled", tags=None)
     await site.write("/docs/plan", b"2")
     with closing(backup.open_source(tmp_path / "backup")) as source:
         done = await backup.restore_paths(site, source, ["/docs"], existing="replace")
         await backup.restore_paths(site, source, ["/docs"], to="/copy")
     assert "2 bucket settings (versioning of /docs, tags of /docs): the directory keeps its own" in done.notes[0]
     assert await site.read("/docs/plan") == b"1"
-    found = [(one.name, one.versioning, one.tags) for one in await site.buckets()]
+    found = [(one.name, one.versioning, one.tags) for one in await site.buckets.list()]
     assert found == [("copy", "Suspended", {"team": "a"}), ("docs", "Enabled", None)]
 
 
@@ -72,52 +72,52 @@ async def test_directory_mtimes_survive_a_restore(sites: tuple[AsyncClient, Asyn
 
 async def test_restore_in_place_leaves_the_configuration_and_uses_kept_versions(sites: tuple[AsyncClient, AsyncClient]):
     site, _ = sites
-    await site.cluster_configure({"history_versions": 1})
-    await site.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    await site.admin.cluster.set_settings({"history_versions": 1})
+    await site.buckets.create("docs", versioning="Enabled", tags={"team": "a"})
     await site.write("/docs/secret", b"")
     revision = (await site.write("/docs/plan", b"first")).revision
     for _ in range(4):
         await site.write("/docs/plan", b"later")
-    await site.set_bucket("docs", tags={"team": "b"})
-    await site.set_public("/docs/secret", True)
-    assert sorted((await site.restore("/", revision=revision)).restored) == ["/docs/plan", "/docs/secret"]
-    assert (await site.restore("/", revision=revision)).restored == []
+    await site.buckets.set("docs", tags={"team": "b"})
+    await site.shares.set_public("/docs/secret", True)
+    assert sorted((await site.snapshots.restore("/", revision=revision)).restored) == ["/docs/plan", "/docs/secret"]
+    assert (await site.snapshots.restore("/", revision=revision)).restored == []
     assert await site.read("/docs/plan") == b"first"
     assert not (await site.stat("/docs/secret")).public
-    assert (await site.bucket("docs")).tags == {"team": "b"}
+    assert (await site.buckets.show("docs")).tags == {"team": "b"}
 
 
 async def test_version_ids_are_derived_for_an_older_backup(clusters: Clusters, tmp_path: Path):
     old, new = await clusters.start("old", version=5), await clusters.start("new")
     await old.write("/docs/before", b"0", parents=True)
-    await old.set_bucket("docs", versioning="Enabled")
+    await old.buckets.set("docs", versioning="Enabled")
     written = await old.write("/docs/plan", b"1")
     await backup.create(old, tmp_path / "backup")
     with closing(backup.open_source(tmp_path / "backup")) as source:
         await backup.restore(new, source)
     assert (await new.stat("/docs/before")).version_id == "null"
     assert (await new.stat("/docs/plan")).version_id == str(written.revision)
-    assert (await new.bucket("docs")).history_policy == HistoryPolicy()
+    assert (await new.buckets.show("docs")).history_policy == HistoryPolicy()
 
 
 async def test_versions_of_a_renamed_bucket_are_restored_only_with_it(
     sites: tuple[AsyncClient, AsyncClient], tmp_path: Path
 ):
     site, other = sites
-    await site.create_bucket("docs", versioning="Enabled")
+    await site.buckets.create("docs", versioning="Enabled")
     ids = [(await site.write("/docs/plan", b"old")).version_id for _ in range(3)]
     await backup.create(site, tmp_path / "first")
     await site.rename("/docs", "/archive")
-    await site.create_bucket("docs", versioning="Enabled")
+    await site.buckets.create("docs", versioning="Enabled")
     await backup.create(site, tmp_path / "second")
     with closing(backup.open_source(tmp_path / "second")) as source:
         await backup.restore(other, source)
-    assert not any([await other.find_version("/docs/plan", one) for one in ids])
+    assert not any([await other.history.show("/docs/plan", one) for one in ids])
 
     await site.rename("/docs", "/second")
     with closing(backup.open_source(tmp_path / "first")) as source:
         await backup.restore_paths(site, source, ["/docs"])
-    assert all([await site.find_version("/docs/plan", one) for one in ids])
+    assert all([await site.history.show("/docs/plan", one) for one in ids])
 
 
 async def test_restores_keep_whether_the_history_is_expendable(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):

@@ -83,7 +83,7 @@ async def test_data_in_earlier_backups_is_not_downloaded_again(tmp_path: Path, c
 async def test_small_files_are_found_in_bundles_after_moves_and_copies(
     tmp_path: Path, client: AsyncClient, full: bool
 ) -> None:
-    await client.create_bucket("docs", versioning="Enabled")
+    await client.buckets.create("docs", versioning="Enabled")
     for name in ("moved", "copied", "replaced", "tree/inner"):
         await client.write(f"/docs/{name}", name.encode(), parents=True)
     await backup.create(client, tmp_path / "b")

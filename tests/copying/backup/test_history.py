@@ -44,42 +44,42 @@ REJECTIONS = (
 
 async def write_history(fs: AsyncClient) -> None:
     await fs.write("/docs/plan", b"before versioning", parents=True)
-    await fs.set_bucket("docs", versioning="Enabled", tags={"team": "a"})
-    await fs.set_lifecycle("/docs", [LifecycleRule(id="date", prefix="old/", expire_at_ms=0)])
+    await fs.buckets.set("docs", versioning="Enabled", tags={"team": "a"})
+    await fs.admin.lifecycle.set("/docs", [LifecycleRule(id="date", prefix="old/", expire_at_ms=0)])
     await fs.write("/docs/plan", OLD_LARGE, content_type="text/plain", metadata={"state": "draft"})
     erased = await fs.write("/docs/erased", b"only in the first snapshot")
     await fs.write("/plain/becomes-directory", b"file", parents=True)
     await fs.write("/plain/becomes-file/inner", b"inner", parents=True)
-    await fs.create_bucket("suspended", versioning="Suspended")
+    await fs.buckets.create("suspended", versioning="Suspended")
     await fs.write("/suspended/null", b"replaced by the next version")
-    await fs.snapshot_create("first", expires_s=3600)
+    await fs.snapshots.create("first", expires_s=3600)
 
     await fs.write("/suspended/null", b"null")
-    await fs.set_bucket("suspended", versioning="Enabled")
+    await fs.buckets.set("suspended", versioning="Enabled")
     await fs.write("/suspended/null", b"with an ID")
     await fs.remove("/docs/plan")
     await fs.write("/docs/plan", b"second")
-    await fs.forget("/docs/erased", erased.revision)
+    await fs.history.delete("/docs/erased", erased.revision)
     await fs.remove("/plain/becomes-directory")
     await fs.write("/plain/becomes-directory/inner", b"inner", parents=True)
     await fs.remove("/plain/becomes-file", recursive=True)
     await fs.write("/plain/becomes-file", b"file")
     await fs.mkdir("/worm")
-    await fs.set_object_lock_config("/worm", "compliance", days=30)
+    await fs.admin.retention.enable("/worm", "compliance", days=30)
     await fs.write("/worm/deleted", b"still locked")
-    await fs.snapshot_create("second", expires_s=3600, locked=True)
-    await fs.snapshot_create("also-second")
+    await fs.snapshots.create("second", expires_s=3600, locked=True)
+    await fs.snapshots.create("also-second")
 
     await fs.remove("/worm/deleted")
     lock = ObjectLockRequest(mode="governance", retain_until_ms=UNTIL_MS, legal_hold=True)
     await fs.write("/worm/held", b"held", object_lock=lock)
     await fs.write("/docs/plan", b"third", public=True)
     await fs.mkdir("/wiki")
-    await fs.set_history_policy("/wiki", HistoryPolicy(versions=50))
+    await fs.admin.history_policies.set("/wiki", HistoryPolicy(versions=50))
     for text in (b"one", b"two"):
         await fs.write("/wiki/page", text)
-    await fs.set_quota("/wiki", files_max=1)  # already exceeded
-    await fs.cluster_configure({"history_versions": 7, "retention_days_max": 1})  # shorter than the locks
+    await fs.admin.quotas.set("/wiki", files_max=1)  # already exceeded
+    await fs.admin.cluster.set_settings({"history_versions": 7, "retention_days_max": 1})  # shorter than the locks
 
 
 async def describe_versions(fs: AsyncClient) -> dict[str, list[Any]]:
@@ -110,7 +110,7 @@ async def describe_store(fs: AsyncClient) -> Responses:
     found.add("configuration", (await read_configuration(fs, Omissions())).model_dump(exclude=local))
     found.add("versions", await describe_versions(fs))
     found.add("tree", await describe_tree(fs))
-    for snapshot in await fs.snapshot_list():
+    for snapshot in await fs.snapshots.list():
         found.add(f"snapshot {snapshot.name}", await describe_tree(fs, snapshot.revision))
     return found
 
@@ -149,7 +149,7 @@ async def test_everything_is_restored(saved: Path, client: AsyncClient, other: A
 async def test_later_backup_reuses_the_data_of_versions_and_survives_pruning(
     saved: Path, client: AsyncClient, other: AsyncClient
 ) -> None:
-    await client.snapshot_create("third")
+    await client.snapshots.create("third")
     await client.write("/docs/plan", b"fourth")
     assert (await backup.create(client, saved)).new_bytes == len(b"fourth")
     assert len(backup.prune(saved, backup.Policy(last=1)).removed) == 1
@@ -166,7 +166,7 @@ async def test_corrupt_old_version_is_reported_and_the_rest_is_restored(
         assert "required by /docs/plan" in backup.verify(source).findings[0].detail
     with pytest.raises(errors.CorruptData, match="/docs/plan, /docs/plan in the snapshot first"):
         await restore(other, saved)
-    assert {one.name for one in await other.snapshot_list()} == {"second", "also-second", UNFINISHED_RESTORE}
+    assert {one.name for one in await other.snapshots.list()} == {"second", "also-second", UNFINISHED_RESTORE}
     assert await describe_tree(other) == await describe_tree(client)
 
     path.write_bytes(OLD_LARGE)
@@ -181,7 +181,7 @@ async def test_history_and_locks_can_be_left_out(saved: Path, client: AsyncClien
     assert "not restored: 3 snapshots (first, also-second, second): --no-history was given" in done.notes
     assert await describe_tree(other) == await describe_tree(client)
     assert [history async for history in export_versions(other)] == []
-    assert await other.snapshot_list() == []
+    assert await other.snapshots.list() == []
 
 
 async def test_paths_are_restored_from_a_snapshot_in_the_backup(saved: Path, other: AsyncClient) -> None:
@@ -197,7 +197,7 @@ async def test_paths_are_restored_from_a_snapshot_in_the_backup(saved: Path, oth
 async def test_writer_of_one_directory_restores_into_it(saved: Path, clusters: Clusters) -> None:
     root = await clusters.start("new")
     await root.mkdir("/teams/a", parents=True)
-    writer = await clusters.connect(root, await root.token_create("writer", ["writer:/teams/a"]))
+    writer = await clusters.connect(root, await root.admin.tokens.create("writer", ["writer:/teams/a"]))
     with closing(backup.open_source(saved)) as source:
         await backup.restore_paths(writer, source, ["/docs"], to="/teams/a")
     assert await root.read("/teams/a/plan") == b"third"
@@ -205,7 +205,7 @@ async def test_writer_of_one_directory_restores_into_it(saved: Path, clusters: C
 
 async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, clusters: Clusters) -> None:
     root = await clusters.start("new")
-    writer = await clusters.connect(root, await root.token_create("writer", ["writer:/"]))
+    writer = await clusters.connect(root, await root.admin.tokens.create("writer", ["writer:/"]))
     done = await restore(writer, saved, object_lock=False)
     assert await root.read("/docs/plan") == b"third"
     for what in ("8 old versions", "3 snapshots", "1 quota"):
@@ -217,7 +217,7 @@ async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, c
 async def test_old_version_that_cannot_be_read_is_left_out_and_reported(
     tmp_path: Path, client: AsyncClient, other: AsyncClient, is_deleted: bool
 ) -> None:
-    await client.create_bucket("docs", versioning="Enabled")
+    await client.buckets.create("docs", versioning="Enabled")
     await client.write("/docs/plan", b"oldest")
     old = await client.write("/docs/plan", OLD_LARGE)
     await client.write("/docs/plan", b"current")
@@ -226,8 +226,8 @@ async def test_old_version_that_cannot_be_read_is_left_out_and_reported(
         async def read(self, path: str, **options: Any) -> bytes:
             for chunk in (tmp_path / "cluster").rglob(f"*{blake3(OLD_LARGE).hexdigest()[-16:]}*"):
                 chunk.unlink()
-            if is_deleted and len((await client.history(path)).versions) == 3:
-                await client.forget(path, old.revision)
+            if is_deleted and len((await client.history.list(path)).versions) == 3:
+                await client.history.delete(path, old.revision)
             return await super().read(path, **options)
 
     async with RacingClient(client.options.endpoints, deadline_s=2) as raced:
@@ -256,7 +256,7 @@ async def test_bucket_created_as_the_backup_starts_does_not_break_the_restore(
     class RacingClient(AsyncClient):
         async def snapshot_create(self, name: str, **options: Any) -> Any:
             pinned = await super().snapshot_create(name, **options)
-            await client.create_bucket("late", versioning="Enabled")
+            await client.buckets.create("late", versioning="Enabled")
             return pinned
 
     async with RacingClient(client.options.endpoints) as raced:
@@ -270,11 +270,11 @@ async def test_cluster_with_data_format_5_gets_a_backup_that_its_release_can_rea
 ) -> None:
     old = await clusters.start("old", version=5)
     await old.mkdir("/worm")
-    await old.set_object_lock_config("/worm", "governance", days=1)
+    await old.admin.retention.enable("/worm", "governance", days=1)
     for data in (b"first", b"second"):
         await old.write("/worm/file", data)
-    await old.snapshot_create("monday")
-    await old.token_create("app", ["reader:/"])
+    await old.snapshots.create("monday")
+    await old.admin.tokens.create("app", ["reader:/"])
     created = await backup.create(old, tmp_path / "b")
     omitted = {note.split(": ")[1] for note in created.notes}
     assert omitted >= {"1 credential", "1 snapshot (monday)", "1 locked old version"}
@@ -322,7 +322,7 @@ async def test_interrupted_restore_is_completed_by_repeating_it(
             try:
                 await restore(failing, saved)
             except errors.Unavailable:
-                assert UNFINISHED_RESTORE in [one.name for one in await new.snapshot_list()]
+                assert UNFINISHED_RESTORE in [one.name for one in await new.snapshots.list()]
             else:
                 assert writes > 9
                 return
@@ -346,24 +346,24 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
             await fs.copy(path, any_path(), replace=True, parents=True)
         case "tag":
             await fs.set_metadata(path, {"number": str(number)})
-        case "forget" if versions := (await fs.history(path)).versions:
-            await fs.forget(path, rng.choice(versions).revision)
+        case "forget" if versions := (await fs.history.list(path)).versions:
+            await fs.history.delete(path, rng.choice(versions).revision)
         case "snapshot":
-            await fs.snapshot_create(f"s{number}")
+            await fs.snapshots.create(f"s{number}")
         case "toggle":
-            await fs.set_bucket("versioned", versioning=rng.choice(["Enabled", "Enabled", "Suspended"]))
+            await fs.buckets.set("versioned", versioning=rng.choice(["Enabled", "Enabled", "Suspended"]))
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("seed", range(16))
 async def test_random_history_is_restored(tmp_path: Path, client: AsyncClient, other: AsyncClient, seed: int) -> None:
     rng = random.Random(seed)
-    await client.create_bucket("versioned", versioning="Enabled")
+    await client.buckets.create("versioned", versioning="Enabled")
     for path in ("/kept", "/limited", "/locked"):
         await client.mkdir(path)
-    await client.set_history_policy("/kept", HistoryPolicy())
-    await client.set_history_policy("/limited", HistoryPolicy(versions=2))
-    await client.set_object_lock_config("/locked", "governance", days=1)
+    await client.admin.history_policies.set("/kept", HistoryPolicy())
+    await client.admin.history_policies.set("/limited", HistoryPolicy(versions=2))
+    await client.admin.retention.enable("/locked", "governance", days=1)
     for number in range(200):
         with suppress(*REJECTIONS):
             await change_randomly(client, rng, number)

@@ -123,19 +123,21 @@ async def change_anything(fs: AsyncClient, rng: random.Random, number: int) -> N
     ):
         case "other":
             await change_randomly(fs, rng, number)
-        case "hold" if versions := (await fs.history(path)).versions:
-            await fs.set_legal_hold(path, rng.random() < 0.7, revision=rng.choice(versions).revision)
-        case "tag" if versions := [one for one in (await fs.history(path)).versions if one.version_id]:
-            await fs.tag_version(path, rng.choice(versions).version_id, {"number": str(number)})
+        case "hold" if versions := (await fs.history.list(path)).versions:
+            await fs.admin.retention.hold(path, rng.random() < 0.7, revision=rng.choice(versions).revision)
+        case "tag" if versions := [one for one in (await fs.history.list(path)).versions if one.version_id]:
+            await fs.history.tag(path, rng.choice(versions).version_id, {"number": str(number)})
         case "undelete":
-            await fs.undelete(path)
-        case "expire" if snapshots := await fs.snapshot_list():
-            await fs.snapshot_delete(rng.choice(snapshots).name)
-            await fs.snapshot_create(f"past{number}", revision=rng.randint(1, await fs.revision()))
+            await fs.trash.restore(path)
+        case "expire" if snapshots := await fs.snapshots.list():
+            await fs.snapshots.delete(rng.choice(snapshots).name)
+            await fs.snapshots.create(f"past{number}", revision=rng.randint(1, await fs.revision()))
         case "policy":
-            await fs.set_history_policy(top, HistoryPolicy(age_s=rng.choice([0, None]), versions=rng.choice([1, None])))
+            await fs.admin.history_policies.set(
+                top, HistoryPolicy(age_s=rng.choice([0, None]), versions=rng.choice([1, None]))
+            )
         case "versioning" if rng.random() < 0.3:
-            await fs.set_bucket(rng.choice(["many", "limited"]), versioning="Enabled")
+            await fs.buckets.set(rng.choice(["many", "limited"]), versioning="Enabled")
         case "metadata":
             await fs.set_metadata(top, {"number": str(number)})
         case "many":
@@ -151,19 +153,19 @@ async def test_incremental_backup_after_random_changes_equals_a_full_one(
     node: InProcessNode, client: AsyncClient, backups: Backups, seed: int
 ) -> None:
     rng = random.Random(seed)
-    await client.create_bucket("versioned", versioning="Enabled")
+    await client.buckets.create("versioned", versioning="Enabled")
     for path in ("/kept", "/limited", "/locked"):
         await client.mkdir(path)
-    await client.set_history_policy("/kept", HistoryPolicy())
-    await client.set_history_policy("/limited", HistoryPolicy(versions=2))
-    await client.set_object_lock_config("/locked", "governance", days=1)
+    await client.admin.history_policies.set("/kept", HistoryPolicy())
+    await client.admin.history_policies.set("/limited", HistoryPolicy(versions=2))
+    await client.admin.retention.enable("/locked", "governance", days=1)
     await write_many(client, "/many", 250)
     for generation in range(10 if seed else 3):
         for number in range(rng.choice([3, 15, 60])):
             with suppress(*REJECTIONS, errors.Pruned, errors.PreconditionFailed):
                 await change_anything(client, rng, 100 * generation + number)
         if rng.random() < 0.4:
-            await client.cluster_configure({"history_age_s": rng.choice([0, None])})
+            await client.admin.cluster.set_settings({"history_age_s": rng.choice([0, None])})
             await run_background_work(node)
         await backups.add_and_compare()
         if rng.random() < 0.3:
@@ -173,7 +175,7 @@ async def test_incremental_backup_after_random_changes_equals_a_full_one(
 
 async def test_incremental_backup_reads_and_writes_only_what_has_changed(client: AsyncClient, backups: Backups) -> None:
     await write_many(client, "/many", 1000)
-    await client.snapshot_create("monday")
+    await client.snapshots.create("monday")
     await backup.create(client, backups.path)
     leaves = backups.leaves()
     assert len(leaves) > 10
@@ -181,7 +183,7 @@ async def test_incremental_backup_reads_and_writes_only_what_has_changed(client:
     backups.corrupt(*leaves[len(leaves) // 2].objects)  # reading it would cause a full comparison
 
     await client.write("/many/0/0", b"changed")
-    await client.snapshot_create("tuesday")
+    await client.snapshots.create("tuesday")
     await client.remove("/many/0/1")
     reports: list[Progress] = []
     created = await backup.create(client, backups.path, report=reports.append)
@@ -243,7 +245,7 @@ async def test_prune_keeps_the_data_of_a_segment_that_is_also_a_file(client: Asy
 
 async def test_deleted_object_is_noticed_and_fetched_again(client: AsyncClient, backups: Backups) -> None:
     await client.write("/old", random.Random(1).randbytes(50_000))
-    await client.snapshot_create("monday")
+    await client.snapshots.create("monday")
     await client.remove("/old")
     await client.write("/file", random.Random(2).randbytes(50_000))
     await backup.create(client, backups.path)
@@ -313,11 +315,11 @@ async def test_versions_that_end_in_the_background_leave_the_backup(
     node: InProcessNode, client: AsyncClient, backups: Backups
 ) -> None:
     for name in ("expired", "unkept", "ruled"):
-        await client.create_bucket(name, versioning="Enabled")
+        await client.buckets.create(name, versioning="Enabled")
     await client.mkdir("/worm")
-    await client.set_object_lock_config("/worm")
-    await client.set_history_policy("/expired", HistoryPolicy(age_s=4))
-    await client.set_history_policy("/unkept", HistoryPolicy(versions=0))
+    await client.admin.retention.enable("/worm")
+    await client.admin.history_policies.set("/expired", HistoryPolicy(age_s=4))
+    await client.admin.history_policies.set("/unkept", HistoryPolicy(versions=0))
     lock = ObjectLockRequest(mode="governance", retain_until_ms=int(time.time() + 4) * 1000)
     await client.write("/worm/file", b"locked", object_lock=lock)
     for name in ("expired", "unkept", "ruled"):
@@ -330,8 +332,8 @@ async def test_versions_that_end_in_the_background_leave_the_backup(
         LifecycleRule(id="due", prefix="due/", expire_at_ms=0),
         LifecycleRule(id="old", prefix="f", noncurrent_s=1),
     ]
-    await client.set_lifecycle("/ruled", rules)
-    await client.cluster_configure({"history_age_s": 0})
+    await client.admin.lifecycle.set("/ruled", rules)
+    await client.admin.cluster.set_settings({"history_age_s": 0})
     await asyncio.sleep(4.1)
     await run_background_work(node)
     await backups.add_and_compare()

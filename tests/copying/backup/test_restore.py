@@ -170,7 +170,7 @@ async def test_small_files_and_directories_share_log_entries(
 
 
 async def _count_log_entries(client: AsyncClient) -> int:
-    (member,) = (await client.cluster_status()).members
+    (member,) = (await client.admin.cluster.status()).members
     assert member.applied_index is not None
     return member.applied_index
 

@@ -42,10 +42,10 @@ def key(tmp_path: Path) -> Key:
 
 async def grant_access(root: AsyncClient) -> Secrets:
     await root.write("/team/plan", b"plan", parents=True)
-    await root.share("/team/plan")
-    await root.binding_set("staff", "sso", "groups", "staff", ["writer:/team"])
-    token = await root.token_create("nightly", ["reader:/"])
-    return Secrets(token, await root.token_create("app", ["writer:/team"], s3=True))
+    await root.shares.create("/team/plan")
+    await root.admin.bindings.create("staff", "sso", "groups", "staff", ["writer:/team"])
+    token = await root.admin.tokens.create("nightly", ["reader:/"])
+    return Secrets(token, await root.admin.tokens.create("app", ["writer:/team"], s3=True))
 
 
 def assert_no_secret_in(directory: Path, secrets: Secrets) -> None:
@@ -57,9 +57,9 @@ def assert_no_secret_in(directory: Path, secrets: Secrets) -> None:
 async def assert_access_works(clusters: Clusters, root: AsyncClient, secrets: Secrets) -> None:
     for token in (secrets.token, s3_token(secrets.s3_secret)):
         assert await (await clusters.connect(root, token)).read("/team/plan") == b"plan"
-    assert await root.token_s3_secret("app") == secrets.s3_secret
-    assert [one.name for one in await root.binding_list()] == ["staff"]
-    assert [one.path for one in await root.shares()] == ["/team/plan"]
+    assert await root.admin.tokens.s3_secret("app") == secrets.s3_secret
+    assert [one.name for one in await root.admin.bindings.list()] == ["staff"]
+    assert [one.path for one in await root.shares.list()] == ["/team/plan"]
 
 
 async def test_reader_backs_up_secrets_that_it_cannot_read(tmp_path: Path, clusters: Clusters, key: Key) -> None:
@@ -85,16 +85,18 @@ async def test_reader_backs_up_secrets_that_it_cannot_read(tmp_path: Path, clust
 
 async def test_users_are_restored_with_their_policies(tmp_path: Path, clusters: Clusters, key: Key) -> None:
     root = await clusters.start("old", backup_recipients=[key.recipient])
-    await root.user_set("zoe", secret="correct horse", policies=["readonly"], enabled=False)
-    await root.service_account_create("job", "battery staple", parent="zoe", policy=policy(allow("GetObject", "a/*")))
+    await root.admin.users.set("zoe", secret="correct horse", policies=["readonly"], enabled=False)
+    await root.admin.service_accounts.create(
+        "job", "battery staple", parent="zoe", policy=policy(allow("GetObject", "a/*"))
+    )
     await backup.create(root, tmp_path / "b")
     new = await clusters.start("new")
     with closing(backup.open_source(tmp_path / "b")) as source:
         await backup.restore(new, source, identity=key.file)
     for read in (AsyncClient.policy_list, AsyncClient.user_list, AsyncClient.service_account_list):
         assert await read(new) == await read(root)
-    await new.user_set("zoe", enabled=True)
-    assert (await (await clusters.connect(new, s3_token("battery staple", "job"))).whoami()).name == "job"
+    await new.admin.users.set("zoe", enabled=True)
+    assert (await (await clusters.connect(new, s3_token("battery staple", "job"))).auth.whoami()).name == "job"
 
 
 async def test_without_a_key_secrets_are_left_out_and_counted(tmp_path: Path, clusters: Clusters, key: Key) -> None:
@@ -112,18 +114,18 @@ async def test_without_a_key_secrets_are_left_out_and_counted(tmp_path: Path, cl
         assert list((await backup.restore(new, source)).notes) == [f"not in the backup: {note}" for note in expected]
         with pytest.raises(errors.NotFound, match="has no secrets"):
             await backup.restore_secrets(new, source, key.file)
-    assert await new.token_list() == []
+    assert await new.admin.tokens.list() == []
 
 
 async def test_secrets_can_be_added_later_and_replace_nothing(tmp_path: Path, clusters: Clusters, key: Key) -> None:
     root = await clusters.start("old")
     secrets = await grant_access(root)
-    await root.token_create("gateway", ["admin:/"])
+    await root.admin.tokens.create("gateway", ["admin:/"])
     await backup.create(root, tmp_path / "b", recipients=[key.recipient])
     assert_no_secret_in(tmp_path / "b", secrets)
 
     new = await clusters.start("new")
-    gateway = await clusters.connect(new, await new.token_create("gateway", ["writer:/"]))
+    gateway = await clusters.connect(new, await new.admin.tokens.create("gateway", ["writer:/"]))
     with closing(backup.open_source(tmp_path / "b")) as source:
         with pytest.raises(errors.Forbidden, match="requires admin:/"):
             await backup.restore(gateway, source, identity=key.file)
@@ -150,7 +152,7 @@ async def test_the_age_program_decrypts_the_secrets(tmp_path: Path, clusters: Cl
     recipient = (await run("age-keygen", "-y", identity)).decode().strip()
     root = await clusters.start("old", backup_recipients=[recipient])
     secrets = await grant_access(root)
-    await for_each(range(more), lambda number: root.token_create(f"t{number}", ["reader:/"]), 16)
+    await for_each(range(more), lambda number: root.admin.tokens.create(f"t{number}", ["reader:/"]), 16)
     await backup.create(root, tmp_path / "b")
 
     (manifest,) = read_local_files(tmp_path / "b/backups").values()

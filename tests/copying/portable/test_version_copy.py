@@ -31,9 +31,9 @@ COMPLIANCE = VersionObjectLock("compliance", FUTURE_MS)
 async def start(clusters: Clusters, name: str, *, has_locks: bool = False) -> AsyncClient:
     client = await clusters.start(name)
     await client.mkdir("/bucket")
-    await client.set_bucket("bucket", versioning="Enabled")
+    await client.buckets.set("bucket", versioning="Enabled")
     if has_locks:
-        await client.set_object_lock_config("/bucket", "governance", days=1)
+        await client.admin.retention.enable("/bucket", "governance", days=1)
     return client
 
 
@@ -100,35 +100,35 @@ async def test_versions_can_be_copied_again_into_a_recreated_bucket(clusters: Cl
     client = await start(clusters, "a")
     records = [version(1, "null"), marker(2), version(3), version(4, is_current=is_current)]
     await write(client, [*records[:-1], version(4), version(5, is_current=True)])
-    await client.delete_bucket("bucket", force=True)
-    await client.create_bucket("bucket", versioning="Enabled")
+    await client.buckets.delete("bucket", force=True)
+    await client.buckets.create("bucket", versioning="Enabled")
     if not is_current:
         records.append(marker(6))
     await write(client, records)
     await assert_history(client, records)
     await client.write(KEY, b"newer")
     for record in (records[0], records[2], records[3]):
-        found = await client.find_version(KEY, record.version_id)
+        found = await client.history.show(KEY, record.version_id)
         assert await client.read(KEY, revision=found.at) == data_of(record)
 
 
 async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clusters: Clusters) -> None:
     source = await start(clusters, "a", has_locks=True)
     target = await start(clusters, "b", has_locks=True)
-    await source.set_object_lock_config("/bucket", None)
-    app = await clusters.connect(source, await source.token_create("app", ["writer:/"]))
+    await source.admin.retention.enable("/bucket", None)
+    app = await clusters.connect(source, await source.admin.tokens.create("app", ["writer:/"]))
     large = random.Random(1).randbytes(limits.CHUNK_BYTES + 5)
     first = await app.write(KEY, large, metadata={"a": "1"}, content_type="text/x-first")
-    await app.set_legal_hold(KEY, True)
+    await app.admin.retention.hold(KEY, True)
     await app.remove(KEY)
     await app.write(KEY, b"second")
-    await app.set_retention(KEY, "compliance", FUTURE_MS)
+    await app.admin.retention.set(KEY, "compliance", FUTURE_MS)
     await app.write("/bucket/d/gone", b"gone", parents=True)
     await app.remove("/bucket/d", recursive=True)
     await app.write("/bucket/empty", b"")
     await app.write("/plain/file", large, parents=True)
-    await source.tag_version(KEY, first.version_id, {"k": "v"})
-    await target.set_quota("/bucket", files_max=1)
+    await source.history.tag(KEY, first.version_id, {"k": "v"})
+    await target.admin.quotas.set("/bucket", files_max=1)
 
     assert await copy(source, target) == WriteTotals(written=7, written_bytes=2 * len(large) + 10)
     copied = await describe(target)
@@ -141,8 +141,8 @@ async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clust
     assert await copy(source, target) == WriteTotals(same=7)
     assert await target.revision() == revision
 
-    await source.tag_version(KEY, first.version_id, {"k": "changed"})
-    await app.set_retention(KEY, "compliance", FUTURE_MS + DAY_MS)
+    await source.history.tag(KEY, first.version_id, {"k": "changed"})
+    await app.admin.retention.set(KEY, "compliance", FUTURE_MS + DAY_MS)
     await app.remove("/bucket/empty")
     await copy(source, target)
     assert await describe(target) == await describe(source)
@@ -159,9 +159,9 @@ async def test_versions_go_beneath_and_between_those_that_exist(clusters: Cluste
     await assert_history(client, records)
     assert await client.stat(KEY) == current
 
-    await client.forget(KEY, version_ids="v7")
+    await client.history.delete(KEY, version_ids="v7")
     assert await client.read(KEY) == b"0006"
-    await client.forget(KEY, version_ids=["v6", "m5"])
+    await client.history.delete(KEY, version_ids=["v6", "m5"])
     await assert_history(client, [*records[:3], replace(records[3], is_current=True)])
 
 
@@ -173,7 +173,7 @@ async def test_versions_avoid_the_positions_of_the_ordinary_history(clusters: Cl
     records = [replace(current, modified_ms=1000, is_current=False), current]
     assert await write(client, records) == WriteTotals(written=1, written_bytes=4, same=1)
     await assert_history(client, records)
-    assert [one.modified_ms for one in (await client.history(KEY)).versions] == [3000, 9000, 1000]
+    assert [one.modified_ms for one in (await client.history.list(KEY)).versions] == [3000, 9000, 1000]
 
 
 async def test_null_and_decimal_ids_address_the_same_versions(clusters: Clusters) -> None:
@@ -183,7 +183,7 @@ async def test_null_and_decimal_ids_address_the_same_versions(clusters: Clusters
     await write(client, records)
     await assert_history(client, records)
     while len(records) > 1:
-        await client.forget(KEY, version_ids=records.pop(len(records) // 2 - 1).version_id)
+        await client.history.delete(KEY, version_ids=records.pop(len(records) // 2 - 1).version_id)
         await assert_history(client, records)
 
 
@@ -193,15 +193,15 @@ async def test_repeated_copies_follow_random_changes(clusters: Clusters, seed: i
     source = await start(clusters, "a", has_locks=seed % 4 == 3)
     target = await start(clusters, "b", has_locks=seed % 4 == 3)
     if seed % 4 == 3:
-        await source.set_object_lock_config("/bucket", None)
+        await source.admin.retention.enable("/bucket", None)
     files = [KEY, "/bucket/d/x", "/bucket/d-x"]
     for _ in range(12):
         for _ in range(rng.randint(1, 7)):
             await change_randomly(source, rng.choice(files), rng.choice(files), rng)
         if seed % 4 == 1:
             status = rng.choice(["Enabled", "Suspended"])
-            await source.set_bucket("bucket", versioning=status)
-            await target.set_bucket("bucket", versioning=status)
+            await source.buckets.set("bucket", versioning=status)
+            await target.buckets.set("bucket", versioning=status)
         await copy(source, target, current="replace", deletes_others=True)
         assert without_authors(await describe(target)) == without_authors(await describe(source))
         totals = await copy(source, target, current="replace", deletes_others=True)
@@ -217,9 +217,9 @@ async def change_randomly(client: AsyncClient, path: str, other: str, rng: rando
     chosen = rng.choice(records) if records else None
     choice = rng.random()
     if choice < 0.25 and chosen is not None:
-        await client.forget(path, version_ids=rng.choice([chosen, records[-1]]).version_id)
+        await client.history.delete(path, version_ids=rng.choice([chosen, records[-1]]).version_id)
     elif choice < 0.35 and chosen is not None and not (chosen.is_marker or chosen.is_current):
-        await client.tag_version(path, chosen.version_id, {"k": str(choice)})
+        await client.history.tag(path, chosen.version_id, {"k": str(choice)})
     elif choice < 0.6 or not await client.exists(path):
         await client.write(path, rng.randbytes(3), parents=True)
     elif choice < 0.7:
@@ -289,7 +289,7 @@ async def test_locked_version_outlasts_a_shorter_history_policy(clusters: Cluste
     client = await start(clusters, "a", has_locks=True)
     records = [version(1, lock=COMPLIANCE), version(2), version(3, is_current=True)]
     await write(client, records)
-    await client.set_history_policy("/bucket", HistoryPolicy(versions=0))
+    await client.admin.history_policies.set("/bucket", HistoryPolicy(versions=0))
     await assert_history(client, [records[0], records[2]])
 
 
@@ -343,7 +343,7 @@ async def test_deleted_version_is_not_mistaken_for_one_of_the_same_time_and_size
     await write(client, [version(1, "old"), version(1, "new", is_current=True)])
     await write(client, [version(1, "older"), version(1, "old"), version(1, "new", is_current=True)])
     older = (await history(client)).versions[0]
-    await client.forget(KEY, version_ids="older")
+    await client.history.delete(KEY, version_ids="older")
     with pytest.raises(errors.NotFound):
         await read_version(client, older)
 
@@ -366,7 +366,7 @@ async def test_directory_gets_its_times_and_a_bucket_keeps_its_configuration(clu
     for path in ("/", "/bucket", "/new/directory"):
         entry = await client.stat(path)
         assert (entry.created_ms, entry.modified_ms, entry.metadata["k"]) == (5, 7, "v")
-    assert (await client.bucket("bucket")).versioning == "Enabled"
+    assert (await client.buckets.show("bucket")).versioning == "Enabled"
 
 
 async def test_export_is_paged_in_byte_order_and_pinned_to_a_revision(clusters: Clusters) -> None:
@@ -381,7 +381,7 @@ async def test_export_is_paged_in_byte_order_and_pinned_to_a_revision(clusters: 
     await client.write("/bucket/new", b"later")
 
     for policy in (HistoryPolicy(), HistoryPolicy(versions=5)):  # the second needs a walk of the tree
-        await client.set_history_policy("/bucket", policy)
+        await client.admin.history_policies.set("/bucket", policy)
         found = [one async for one in export_versions(client, revision=revision)]
         assert [one.path for one in found] == paths
         assert {tuple((each.version_id, each.is_current) for each in one.records) for one in found} == {
@@ -396,7 +396,7 @@ async def test_only_an_administrator_imports_and_a_reader_exports_only_its_paths
     records = [version(1), version(2, is_current=True)]
     await write(root, records)
     await root.write("/secret/file", b"secret", parents=True)
-    reader = await clusters.connect(root, await root.token_create("reader", ["reader:/bucket"]))
+    reader = await clusters.connect(root, await root.admin.tokens.create("reader", ["reader:/bucket"]))
     assert [one.path async for one in export_versions(reader, "/bucket", all_files=True)] == [KEY]
     with pytest.raises(errors.Forbidden):
         await anext(export_versions(reader, all_files=True))
@@ -421,7 +421,7 @@ async def test_only_an_administrator_imports_and_a_reader_exports_only_its_paths
         strict=True,
     ):
         version_operations.add_step(tx, KEY, step, record, b"evil", locks=False)
-    owner = await clusters.connect(root, await root.token_create("owner", ["admin:/bucket", "writer:/"]))
+    owner = await clusters.connect(root, await root.admin.tokens.create("owner", ["admin:/bucket", "writer:/"]))
     for tx in transactions:
         plain = Transaction()  # without the authors, which need admin:/ by themselves
         plain.operations = tx.operations

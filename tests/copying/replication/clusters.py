@@ -96,5 +96,5 @@ async def interrupt_large_change(source: AsyncClient, target: AsyncClient, root:
     await wait_for_status(target, lambda status: status.is_hidden)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
-    for lease in await target.lease_list():
-        await target.lease_release(lease.name)
+    for lease in await target.leases.list():
+        await target.leases.release(lease.name)

@@ -124,7 +124,7 @@ class Site:
         elif kind < 0.21:
             await client.compose("/large", [Slice("/large", 0, limits.CHUNK_BYTES), rng.randbytes(1_500_000)])
         elif kind < 0.225:  # too large for one transaction on the standby
-            await client.undelete("/many", f"/{rng.choice('cd')}", replace=True)
+            await client.trash.restore("/many", f"/{rng.choice('cd')}", replace=True)
         else:
             txn = Transaction()
             for _ in range(rng.choice([1, 1, 1, 2, 4])):
@@ -144,7 +144,7 @@ class TwoSiteRun:
     async def fail_over_and_back(self, a: Site, b: Site, seconds: float) -> None:
         for site in (a, b):
             await site.heal()
-            await site.client.cluster_configure({"history_versions": limits.HISTORY_VERSIONS_MAX})
+            await site.client.admin.cluster.set_settings({"history_versions": limits.HISTORY_VERSIONS_MAX})
         await a.client.buckets.create(BUCKET[1:])
         await a.client.write("/large", self._rng.randbytes(limits.CHUNK_BYTES + 9))
         for first in (0, 600):
@@ -285,7 +285,7 @@ class TwoSiteRun:
     async def _lease_holders(self, target: Site) -> list:
         """Return the replicator processes that hold the lease, or none if that cannot be determined."""
         with suppress(*TRANSIENT_ERRORS):
-            holders = " ".join(lease.holder for lease in await target.client.lease_list(timeout=2))
+            holders = " ".join(lease.holder for lease in await target.client.leases.list(timeout=2))
             return [process for process in self._replicators.values() if str(process.pid) in holders]
         return []
 

@@ -99,8 +99,8 @@ async def replicating(sites, roots=("/",), **options) -> AsyncIterator[StandbyCh
         await wait_for_status(sites[1], lambda _: any(theirs >= last for theirs, _ in checker.seen))
         for task in running:
             task.cancel()
-    for lease in await sites[1].lease_list():  # cancellation may have cut off the response that granted it
-        await sites[1].lease_release(lease.name)
+    for lease in await sites[1].leases.list():  # cancellation may have cut off the response that granted it
+        await sites[1].leases.release(lease.name)
     await checker.check()
 
 

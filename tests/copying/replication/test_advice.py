@@ -82,7 +82,7 @@ async def assert_is_standby(source, target, *paths: str) -> None:
     """Assert that the target is a working standby of the source, and has exactly these files."""
     marker = (await read_status(target)).marker
     assert not marker.is_promoted
-    assert marker.source == (await source.cluster_status()).cluster_id
+    assert marker.source == (await source.admin.cluster.status()).cluster_id
     assert sorted(await read_files(target)) == sorted(paths)
     await source.write(f"{marker.paths[0].rstrip('/')}/next", b"next", parents=True)
     await catch_up((source, target), marker.paths)
@@ -268,7 +268,7 @@ async def free_space_after_deletion(clusters, site, path: str) -> None:
 async def free_space_after_snapshot_deletion(clusters, site) -> None:
     """Likewise, once a snapshot has been created and deleted again."""
     for is_awaited in (True, False):
-        while bool(await site.snapshot_list()) != is_awaited:  # noqa: ASYNC110
+        while bool(await site.snapshots.list()) != is_awaited:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     clusters.set_full(site, False)
 

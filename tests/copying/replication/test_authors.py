@@ -20,7 +20,7 @@ LARGE = bytes(limits.CHUNK_BYTES + 1)
 
 
 async def users(clusters: ClusterFactory, site: AsyncClient, *names: str) -> list[AsyncClient]:
-    tokens = [await site.token_create(name, ["writer:/"]) for name in names]
+    tokens = [await site.admin.tokens.create(name, ["writer:/"]) for name in names]
     return [await clusters.enter_async_context(AsyncClient(site.options.endpoints, token=one)) for one in tokens]
 
 
@@ -30,7 +30,7 @@ async def authors(site: AsyncClient) -> dict[str, str | None]:
 
 
 async def story(site: AsyncClient, path: str) -> list[tuple[str | None, ...]]:
-    versions = (await site.history(path)).versions
+    versions = (await site.history.list(path)).versions
     return [tuple(who and who.name for who in (one.author, one.moved_by, one.ended_by)) for one in versions]
 
 
@@ -62,7 +62,7 @@ async def test_versions_and_deletions_keep_their_authors_through_failover_and_fa
     promoted_at = (await eve.write("/d/kept", b"4")).revision
     await fail_back(standby, source)
     await follow(standby, source, once=True)
-    undone = {one.path: one.result for one in (await standby.undo("ann", since=promoted_at)).changes}
+    undone = {one.path: one.result for one in (await standby.history.undo("ann", since=promoted_at)).changes}
     assert undone == dict.fromkeys(["/unreplicated", "/unreplicated/f", "/d/late"], "skipped")
     for site in (source, standby):
         found = await authors(site)
@@ -109,7 +109,7 @@ async def test_an_undo_after_failover_covers_replicated_changes_but_not_the_init
     await bob.write("/new/good", b"good")
     await follow(source, standby, once=True)
     await promote(standby)
-    done = await standby.undo("ann", since="1h")
+    done = await standby.history.undo("ann", since="1h")
     old = {"/old/kept": b"old", "/old/edited": b"old"}
     assert await read_files(standby) == old | {"/1": b"/1", "/2": b"good", "/3": b"/3", "/new/good": b"good"}
     assert {one.path for one in done.changes if one.result == "skipped"} == {"/old", *old}
@@ -136,7 +136,7 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
 
     fresh = await clusters.new("b", auth=True)
     await backup.restore(fresh, source)
-    assert {one.result for one in (await fresh.undo("ann", since=0)).changes} == {"skipped"}
+    assert {one.result for one in (await fresh.history.undo("ann", since=0)).changes} == {"skipped"}
     assert (await authors(fresh), await read_files(fresh)) == (await authors(site), await read_files(site))
     await backup.restore_paths(fresh, source, ["/d/small"], to="/copy")
     assert (await authors(fresh))["/copy"] == "root"

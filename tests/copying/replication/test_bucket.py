@@ -87,14 +87,14 @@ async def test_bucket_matches_the_source_after_random_changes_and_interruptions(
         with suppress(TimeoutError):
             await asyncio.wait_for(follow_to_bucket(source, target, roots), rng.uniform(0.05, 0.3))
         await asyncio.sleep(0.2)  # let the requests in its threads finish
-        for lease in await source.lease_list():
-            await source.lease_release(lease.name)
+        for lease in await source.leases.list():
+            await source.leases.release(lease.name)
         await catch_up(source, target, roots)
         assert await read_objects(target) == await expected_objects(source, roots)
 
 
 async def test_bucket_with_a_default_retention_follows_renames_and_deletions(endpoint, source, target, bucket):  # noqa: F811
-    endpoint.fs.set_object_lock_config(f"/{bucket}", "compliance", days=1)
+    endpoint.fs.admin.retention.enable(f"/{bucket}", "compliance", days=1)
     await source.write("/d/file", b"1", parents=True)
     await source.mkdir("/empty")
     await catch_up(source, target)

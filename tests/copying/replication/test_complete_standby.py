@@ -17,11 +17,11 @@ from tests.copying.replication.standby_checker import catch_up, left_out
 
 async def configure(site: AsyncClient) -> str:
     """Create one of most kinds of configuration, and return a share link."""
-    await site.token_create("alice", ["writer:/team"], s3=True)
-    await site.set_quota("/team", files_max=5)
-    await site.cluster_configure({"history_versions": 7, "snapshot_every_s": 86_400})
-    await site.share("/team", public=True)
-    return await site.share("/team/plan")
+    await site.admin.tokens.create("alice", ["writer:/team"], s3=True)
+    await site.admin.quotas.set("/team", files_max=5)
+    await site.admin.cluster.set_settings({"history_versions": 7, "snapshot_every_s": 86_400})
+    await site.shares.create("/team", public=True)
+    return await site.shares.create("/team/plan")
 
 
 @pytest.mark.parametrize(
@@ -44,34 +44,37 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
     source, target = await clusters.new("a", "/team/plan", auth=True), await clusters.new("b", auth=True)
     sites = source, target
     link = await configure(source)
-    await target.token_create("own", ["reader:/"])
-    await source.token_create("restored", ["reader:/"])
+    await target.admin.tokens.create("own", ["reader:/"])
+    await source.admin.tokens.create("restored", ["reader:/"])
     tokens = await read_configuration(source, Omissions(), ["tokens"])
     await write_configuration(target, tokens, Omissions(), replace=False, pause_rules=False)
-    await target.token_revoke("alice")
+    await target.admin.tokens.revoke("alice")
     await catch_up(sites, extras=["default"])
     assert await left_out(target) == {}
     for read in (AsyncClient.shares, AsyncClient.quota_list, AsyncClient.cluster_settings):
         assert await read(target) == await read(source)
-    copied, own, restored = await target.token_list()
-    assert [copied, restored] == await source.token_list()
-    (snapshot,) = await target.snapshot_list()
-    assert snapshot.created_ms == (await source.snapshot_list())[0].created_ms
+    copied, own, restored = await target.admin.tokens.list()
+    assert [copied, restored] == await source.admin.tokens.list()
+    (snapshot,) = await target.snapshots.list()
+    assert snapshot.created_ms == (await source.snapshots.list())[0].created_ms
     assert await target.read("/team/plan", revision=snapshot.revision) == b"/team/plan"
 
     length = clusters.log_length(target)
     await catch_up(sites)
     assert clusters.log_length(target) - length <= 4, "only the lease and the lag reports"
 
-    await target.share("/team")
-    await source.unshare(link)
+    await target.shares.create("/team")
+    await source.shares.delete(link)
     for name in ("alice", "restored"):
-        await source.token_revoke(name)
-    await source.snapshot_delete(snapshot.name)
+        await source.admin.tokens.revoke(name)
+    await source.snapshots.delete(snapshot.name)
     await catch_up(sites)
-    assert await target.token_list() == [own]
-    assert sorted((one.path, one.type) for one in await target.shares()) == [("/team", "link"), ("/team", "public")]
-    assert await target.snapshot_list() == [snapshot]
+    assert await target.admin.tokens.list() == [own]
+    assert sorted((one.path, one.type) for one in await target.shares.list()) == [
+        ("/team", "link"),
+        ("/team", "public"),
+    ]
+    assert await target.snapshots.list() == [snapshot]
 
 
 async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
@@ -82,7 +85,9 @@ async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
     others = {"quota": 1, "cluster setting": 2, "public share": 1, "scheduled snapshot": 1}
     assert await left_out(target) == secrets | others
 
-    async with AsyncClient(source.options.endpoints, token=await source.token_create("r", ["reader:/"])) as reader:
+    async with AsyncClient(
+        source.options.endpoints, token=await source.admin.tokens.create("r", ["reader:/"])
+    ) as reader:
         await catch_up((reader, target), extras=["all"])
         with pytest.raises(errors.Forbidden, match="cannot replicate tokens"):
             await catch_up((reader, target), extras=["tokens"])
@@ -92,15 +97,15 @@ async def test_what_is_not_selected_or_not_readable_is_counted(clusters):
 async def test_a_complete_standby_delays_settings_that_weaken_its_history(sites):
     source, target = sites
     await catch_up(sites, extras=["all"])
-    before = await target.cluster_settings()
-    await source.cluster_configure({"history_age_s": 0, "history_versions": 99})
+    before = await target.admin.cluster.settings()
+    await source.admin.cluster.set_settings({"history_age_s": 0, "history_versions": 99})
     await catch_up(sites)
-    assert await target.cluster_settings() == before.model_copy(update={"history_versions": 99})
+    assert await target.admin.cluster.settings() == before.model_copy(update={"history_versions": 99})
     assert await left_out(target) == {"cluster setting": 1}
 
     standby = await Standby.load(target)
     due = standby.progress.delayed_settings["history_age_s"].model_copy(update={"due_ms": 1})
     await standby.save_progress(delayed_settings={"history_age_s": due})
     await catch_up(sites)
-    assert (await target.cluster_settings()).history_age_s == 0
+    assert (await target.admin.cluster.settings()).history_age_s == 0
     assert (await read_status(target)).progress.delayed_settings == {}

@@ -19,33 +19,33 @@ from tests.support.iam_policies import deny, policy
 async def grant_access(site: AsyncClient, name: str) -> str:
     """Create one of each kind of access, and return the share link."""
     await site.write(f"/{name}/public", b"data", parents=True, public=True)
-    await site.token_create(f"{name}-key", ["writer:/team"], s3=True)
+    await site.admin.tokens.create(f"{name}-key", ["writer:/team"], s3=True)
     for kind in ("detached", "narrowed", "deleted"):
-        await site.policy_set(f"{name}-{kind}", WRITE)
+        await site.admin.policies.set(f"{name}-{kind}", WRITE)
     for user in ("deleted", "disabled", "rotated"):
-        await site.user_set(f"{name}-{user}", secret=SECRET, policies=[f"{name}-narrowed"])
-    await site.user_set(f"{name}-detached", secret=SECRET, policies=[f"{name}-detached", f"{name}-deleted"])
+        await site.admin.users.set(f"{name}-{user}", secret=SECRET, policies=[f"{name}-narrowed"])
+    await site.admin.users.set(f"{name}-detached", secret=SECRET, policies=[f"{name}-detached", f"{name}-deleted"])
     for account in ("deleted", "disabled"):
-        await site.service_account_create(f"{name}-{account}-job", SECRET, parent=f"{name}-detached")
-    await site.share(f"/{name}", public=True)
-    return await site.share(f"/{name}/public")
+        await site.admin.service_accounts.create(f"{name}-{account}-job", SECRET, parent=f"{name}-detached")
+    await site.shares.create(f"/{name}", public=True)
+    return await site.shares.create(f"/{name}/public")
 
 
 async def revoke_access(site: AsyncClient, name: str, link: str) -> None:
     await site.shares.set_public(f"/{name}/public", False)
-    await site.token_revoke(f"{name}-key")
-    await site.policy_set(f"{name}-narrowed", READ)
-    await site.user_delete(f"{name}-deleted")
-    await site.user_set(f"{name}-disabled", enabled=False)
-    await site.user_set(f"{name}-rotated", secret="another secret")
-    await site.user_set(f"{name}-detached", policies=[])
-    await site.policy_delete(f"{name}-deleted")
-    await site.token_revoke(f"{name}-deleted-job")
-    await site.service_account_update(f"{name}-disabled-job", enabled=False)
-    await site.unshare(link)
-    for share in await site.shares():
+    await site.admin.tokens.revoke(f"{name}-key")
+    await site.admin.policies.set(f"{name}-narrowed", READ)
+    await site.admin.users.delete(f"{name}-deleted")
+    await site.admin.users.set(f"{name}-disabled", enabled=False)
+    await site.admin.users.set(f"{name}-rotated", secret="another secret")
+    await site.admin.users.set(f"{name}-detached", policies=[])
+    await site.admin.policies.delete(f"{name}-deleted")
+    await site.admin.tokens.revoke(f"{name}-deleted-job")
+    await site.admin.service_accounts.set(f"{name}-disabled-job", enabled=False)
+    await site.shares.delete(link)
+    for share in await site.shares.list():
         if share.path == f"/{name}":
-            await site.unshare(share.name)
+            await site.shares.delete(share.name)
 
 
 async def describe_access(site: AsyncClient, name: str) -> dict:
@@ -65,72 +65,72 @@ async def unmerged(site: AsyncClient) -> set[tuple[str, str]]:
 async def test_access_that_either_cluster_has_revoked_stays_revoked_on_both(clusters):
     old, new = await clusters.new("a", auth=True), await clusters.new("b", auth=True)
     links = {name: await grant_access(old, name) for name in ("early", "late")}
-    await new.token_create("own", ["reader:/"])
+    await new.admin.tokens.create("own", ["reader:/"])
     await catch_up((old, new), extras=["all"])
     await revoke_access(old, "early", links["early"])
     await promote(new)
     await revoke_access(new, "late", links["late"])
-    await new.token_create("created", ["reader:/"])
+    await new.admin.tokens.create("created", ["reader:/"])
     expected = {"early": await describe_access(old, "early"), "late": await describe_access(new, "late")}
 
     await catch_up((new, old), await fail_back(new, old))
     for site in (old, new):
         assert {name: await describe_access(site, name) for name in expected} == expected
-        assert {"own", "created"} <= {one.name for one in await site.token_list()}
+        assert {"own", "created"} <= {one.name for one in await site.admin.tokens.list()}
     assert await unmerged(old) == set()
 
 
 @pytest.mark.parametrize("has_digests", [True, False], ids=["promoted now", "promoted by 0.3.0"])
 async def test_changes_on_both_clusters_are_named_and_revive_nothing(clusters, has_digests):
     old, new = await clusters.new("a", auth=True), await clusters.new("b", auth=True)
-    await old.user_set("zoe", secret=SECRET, policies=["readonly", "writeonly"])
+    await old.admin.users.set("zoe", secret=SECRET, policies=["readonly", "writeonly"])
     for name in ("revoked", "recreated"):
-        await old.token_create(name, ["reader:/"])
+        await old.admin.tokens.create(name, ["reader:/"])
     await catch_up((old, new), extras=["all"])
-    await old.user_set("zoe", enabled=False, policies=["readonly"])
+    await old.admin.users.set("zoe", enabled=False, policies=["readonly"])
     for name in ("revoked", "recreated"):
-        await old.token_revoke(name)
-    await old.token_create("unreplicated", ["reader:/"])
+        await old.admin.tokens.revoke(name)
+    await old.admin.tokens.create("unreplicated", ["reader:/"])
     await promote(new)
     if not has_digests:
         await (await Standby.load(new)).save_progress(promoted_with={})
-    await new.policy_set("no-deletes", policy(deny("DeleteObject", "*")))
-    await new.user_set("zoe", secret="another secret", policies=["no-deletes", "readonly", "writeonly"])
-    await new.token_revoke("recreated")
-    await new.token_create("recreated", ["reader:/team"])
+    await new.admin.policies.set("no-deletes", policy(deny("DeleteObject", "*")))
+    await new.admin.users.set("zoe", secret="another secret", policies=["no-deletes", "readonly", "writeonly"])
+    await new.admin.tokens.revoke("recreated")
+    await new.admin.tokens.create("recreated", ["reader:/team"])
 
     await catch_up((new, old), await fail_back(new, old))
     for site in (old, new):
-        (zoe,) = await site.user_list()
+        (zoe,) = await site.admin.users.list()
         assert not zoe.enabled
         assert zoe.policies == ["no-deletes", "readonly", *([] if has_digests else ["writeonly"])]
-        assert {one.name for one in await site.token_list()} & {"revoked", "recreated"} == {"recreated"}
+        assert {one.name for one in await site.admin.tokens.list()} & {"revoked", "recreated"} == {"recreated"}
     assert await unmerged(old) == {("credential", name) for name in ("zoe", "recreated", "unreplicated")}
 
 
 async def test_a_rebuilt_source_revokes_nothing(clusters):
     old, new = await clusters.new("a", auth=True), await clusters.new("b", auth=True)
-    await old.token_create("app", ["reader:/"])
+    await old.admin.tokens.create("app", ["reader:/"])
     await catch_up((old, new), extras=["all"])
     await promote(new)
     rebuilt = await clusters.new("a", auth=True)
     await catch_up((new, rebuilt), await fail_back(new, rebuilt))
     for site in (rebuilt, new):
-        assert [one.name for one in await site.token_list()] == ["app"]
+        assert [one.name for one in await site.admin.tokens.list()] == ["app"]
     assert await unmerged(rebuilt) == {("credential", "app")}
 
 
 async def test_deleted_versions_stay_deleted_or_are_named(sites):
     old, new = sites
-    await old.create_bucket("docs", versioning="Enabled")
+    await old.buckets.create("docs", versioning="Enabled")
     first = {}
     for path in ("/docs/early", "/docs/late", "/docs/whole"):
         first[path] = await old.write(path, b"personal data")
         await old.write(path, b"redacted")
-    await old.snapshot_create("weekly")
+    await old.snapshots.create("weekly")
     await catch_up(sites)
     await old.history.delete("/docs/early", version_ids=first["/docs/early"].version_id)
-    await old.snapshot_delete("weekly")
+    await old.snapshots.delete("weekly")
     await promote(new)
     await new.history.delete("/docs/late", version_ids=first["/docs/late"].version_id)
     whole = (await read_histories(new))["/docs/whole"]
@@ -153,7 +153,7 @@ async def test_a_deleted_bucket_comes_back_only_for_unreplicated_files(sites, ca
     for name in ("tagged", "written"):
         await old.write(f"/{name}/replicated", b"data", parents=True)
     await catch_up(sites)
-    await old.set_bucket("tagged", tags={"team": "sales"})
+    await old.buckets.set("tagged", tags={"team": "sales"})
     await old.write("/written/late", b"only copy")
     await promote(new)
     for name in ("tagged", "written"):

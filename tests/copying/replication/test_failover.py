@@ -25,13 +25,13 @@ async def test_replication_stops_when_the_standby_is_promoted(sites):
     await source.write("/f", b"before")
     await catch_up(sites)
     running = asyncio.create_task(follow(source, target))
-    while not await target.lease_list():
+    while not await target.leases.list():
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     promoted = await promote(target)
     await source.write("/f", b"after")
     assert await running == promoted == (await read_status(target)).marker
     assert await read_tree(target) == await read_tree(source, revision=promoted.revision)
-    assert promoted.time_ms == (await source.history("/f")).versions[1].modified_ms
+    assert promoted.time_ms == (await source.history.list("/f")).versions[1].modified_ms
 
 
 async def test_failback_preserves_the_writes_on_both_clusters(sites):
@@ -79,9 +79,9 @@ async def test_failback_preserves_the_writes_on_both_clusters(sites):
         "/large at a": large[::-1], "/there/large": large, "/log": b"b",
     }  # fmt: skip
     assert ("renamed", "/there") in await changes_since(a, since), "it goes on from the last revision that both had"
-    (snapshot,) = await a.snapshot_list()
+    (snapshot,) = await a.snapshots.list()
     assert await read_tree(a, revision=snapshot.revision) == had
-    assert await b.snapshot_list() == []
+    assert await b.snapshots.list() == []
     with pytest.raises(errors.Forbidden):
         await a.write("/f", b"")
 

@@ -33,13 +33,13 @@ def retained(mode: str = "governance", *, legal_hold: bool = False) -> ObjectLoc
 
 async def locks(site: AsyncClient) -> dict:
     """Return (path, data) → lock for all locked versions."""
-    versions = (await site.locked_versions()).versions
+    versions = (await site.admin.retention.list()).versions
     return {(one.path, await site.read(one.path, revision=one.at)): one.object_lock for one in versions}
 
 
 async def enable(site: AsyncClient, path: str, *default: str, **period: int) -> None:
     await site.mkdir(path, parents=True, exist_ok=True)
-    await site.set_object_lock_config(path, *default, **period)
+    await site.admin.retention.enable(path, *default, **period)
 
 
 async def test_promoted_standby_has_the_rules_and_locks_of_the_source(sites):
@@ -48,27 +48,27 @@ async def test_promoted_standby_has_the_rules_and_locks_of_the_source(sites):
     await source.write("/worm/overwritten", b"old")
     await enable(source, "/worm", "governance", days=1)
     await source.write("/worm/default", b"1")
-    await source.set_lifecycle("/", [RULE])
-    await source.set_lifecycle("/worm", [RULE])
-    await source.snapshot_create("locked", expires_s=600, locked=True)
+    await source.admin.lifecycle.set("/", [RULE])
+    await source.admin.lifecycle.set("/worm", [RULE])
+    await source.snapshots.create("locked", expires_s=600, locked=True)
     await catch_up(sites)
-    assert await target.object_lock_configs() == await source.object_lock_configs()
+    assert await target.admin.retention.show_all() == await source.admin.retention.show_all()
     assert await locks(target) == await locks(source)
-    await source.set_object_lock_config("/worm")
-    await source.set_lifecycle("/", [])
+    await source.admin.retention.enable("/worm")
+    await source.admin.lifecycle.set("/", [])
     await catch_up(sites)
-    await source.set_legal_hold("/worm/overwritten", True)
+    await source.admin.retention.hold("/worm/overwritten", True)
     await source.write("/worm/overwritten", b"newer", object_lock=retained("compliance"))
     await source.write("/worm/large", bytes(2 * 1024**2))
     await source.copy("/worm/large", "/worm/copy", object_lock=retained(legal_hold=True))
-    await source.set_retention("/worm/default", "governance", UNTIL_MS + 10**9)
+    await source.admin.retention.set("/worm/default", "governance", UNTIL_MS + 10**9)
     await catch_up(sites)
     await promote(target)
     assert await locks(target) == await locks(source)
     assert len(await locks(target)) == 4
-    assert [(one.path, one.rules) for one in await target.lifecycle_list()] == [("/worm", [RULE])]
+    assert [(one.path, one.rules) for one in await target.admin.lifecycle.list()] == [("/worm", [RULE])]
     with pytest.raises(errors.ObjectLocked):
-        await target.snapshot_delete("locked")
+        await target.snapshots.delete("locked")
 
 
 @pytest.mark.deep
@@ -78,7 +78,7 @@ async def test_running_replicator_copies_locks_although_they_cause_no_events(sit
     await catch_up(sites)
     running = asyncio.create_task(follow(source, target))
     await enable(source, "/worm")
-    await source.set_legal_hold("/worm/f", True)
+    await source.admin.retention.hold("/worm/f", True)
     async with asyncio.timeout(120):
         while True:
             if await locks(target):
@@ -108,7 +108,7 @@ async def test_locks_in_a_partly_replicated_directory_are_read_again_only_where_
         replicator = ObjectLockMatcher(SourceReader(recording, BandwidthLimiter([]), 1), standby)
         for _ in range(2):
             await replicator.replicate_locks()
-        await source.set_legal_hold("/worm/part/b", True)
+        await source.admin.retention.hold("/worm/part/b", True)
         await replicator.replicate_locks()
     assert listed == ["/worm/part", "/worm/part/b"]
     assert list(await locks(target)) == [("/worm/part/b", b"b")]
@@ -120,13 +120,13 @@ async def test_default_retention_that_the_source_has_reduced_does_not_lock_later
         await enable(source, path, "compliance", years=10)
     await catch_up(sites)
     await source.write("/removed/before", b"")
-    await source.set_object_lock_config("/removed")
-    await source.set_object_lock_config("/shortened", "compliance", days=1)
+    await source.admin.retention.enable("/removed")
+    await source.admin.retention.enable("/shortened", "compliance", days=1)
     for path in ("/removed/after", "/shortened/after"):
         await source.write(path, b"")
     await catch_up(sites)
     assert await locks(target) == await locks(source)
-    assert await target.object_lock_configs() == await source.object_lock_configs()
+    assert await target.admin.retention.show_all() == await source.admin.retention.show_all()
 
 
 async def test_rules_that_fill_a_request_are_replicated(sites):
@@ -139,7 +139,7 @@ async def test_rules_that_fill_a_request_are_replicated(sites):
     await source._fetch_json(request, Lifecycle)  # the library would add the default values
     await catch_up(sites)
     assert await read_files(target) == await read_files(source)
-    assert (await target.lifecycle("/logs")).rules == (await source.lifecycle("/logs")).rules
+    assert (await target.admin.lifecycle.show("/logs")).rules == (await source.admin.lifecycle.show("/logs")).rules
 
 
 async def test_administrator_of_the_source_cannot_weaken_the_standby(sites):
@@ -148,12 +148,12 @@ async def test_administrator_of_the_source_cannot_weaken_the_standby(sites):
     for name in ("shortened", "changed", "released"):
         await source.write(f"/worm/{name}", name.encode(), object_lock=retained(legal_hold=name == "released"))
     await catch_up(sites)
-    await source.set_retention("/worm/shortened", "governance", UNTIL_MS - 10**6, bypass_governance=True)
-    await source.set_legal_hold("/worm/released", False)
+    await source.admin.retention.set("/worm/shortened", "governance", UNTIL_MS - 10**6, bypass_governance=True)
+    await source.admin.retention.hold("/worm/released", False)
     before = await locks(target)
     await catch_up(sites)
     assert await locks(target) == before
-    await source.set_retention("/worm/changed", "compliance", UNTIL_MS - 10**6, bypass_governance=True)
+    await source.admin.retention.set("/worm/changed", "compliance", UNTIL_MS - 10**6, bypass_governance=True)
     await catch_up(sites)
     assert (await locks(target))["/worm/changed", b"changed"].model_dump() == retained("compliance").model_dump()
 
@@ -165,7 +165,7 @@ async def test_directory_deleted_with_a_bypass_keeps_its_locked_versions_on_the_
     written = await source.write("/a/worm/d/f", b"kept", parents=True)
     await catch_up(sites)
     before = await locks(target)
-    await source.forget(written.path, written.revision, bypass_governance=True)
+    await source.history.delete(written.path, written.revision, bypass_governance=True)
     for path in ("/a", "/empty"):
         await source.remove(path, recursive=True)
     await catch_up(sites)
@@ -184,8 +184,8 @@ async def test_own_object_lock_of_the_standby_does_not_stall_random_changes(site
     rng, locked = random.Random(seed), "/a/b" if seed % 2 else "/a"
     await source.write(f"{locked}/a", b"first", metadata={"x": "1"}, parents=True)
     await catch_up(sites)
-    await target.set_object_lock_config(locked, "compliance", days=1)
-    await target.set_legal_hold(f"{locked}/a", True)
+    await target.admin.retention.enable(locked, "compliance", days=1)
+    await target.admin.retention.hold(f"{locked}/a", True)
     await source.set_metadata(f"{locked}/a", {"x": "2"}, content_type="text/html")
     for _ in range(5):
         for _ in range(8):
@@ -198,7 +198,7 @@ async def test_own_object_lock_of_the_standby_does_not_stall_random_changes(site
             expected.pop(path, None)
             assert found.pop(path)[0] == "directory"
         assert found == expected
-    (held,) = [one for one in (await target.locked_versions()).versions if one.object_lock.legal_hold]
+    (held,) = [one for one in (await target.admin.retention.list()).versions if one.object_lock.legal_hold]
     assert await target.read(held.path, revision=held.at) == b"first"
 
 
@@ -212,7 +212,7 @@ async def test_failback_merges_locks_and_is_not_stopped_by_them(clusters):
     await enable(source, "/new", "compliance", days=1)
     await source.write("/new/f", b"new")
     await enable(target, "/e")
-    await target.set_legal_hold("/e/f", True)
+    await target.admin.retention.hold("/e/f", True)
     await fail_back(target, source, merge=["/"])
     await catch_up((target, source))
     assert await read_files(source) == await read_files(target)
@@ -223,8 +223,8 @@ async def test_failback_merges_locks_and_is_not_stopped_by_them(clusters):
 async def test_promotion_undoes_a_partial_change_despite_locks(clusters):
     source, target = await clusters.new("c", "/d/0", "/d/1"), await clusters.new("d")
     await catch_up((source, target), ["/d"])
-    await target.set_object_lock_config("/d", "compliance", days=1)
-    await target.set_legal_hold("/d/1", True)
+    await target.admin.retention.enable("/d", "compliance", days=1)
+    await target.admin.retention.hold("/d/1", True)
     before = await read_tree(target)
     await interrupt_large_change(source, target, "/d")
     await promote(target)
@@ -240,7 +240,7 @@ async def test_directory_that_is_too_large_for_one_request_under_object_lock_is_
         await source.copy(f"/worm/{level}", f"/worm/{level + 1}/a")
         await source.rename(f"/worm/{level}", f"/worm/{level + 1}/b")
     await catch_up(sites)
-    await target.set_object_lock_config("/worm")
+    await target.admin.retention.enable("/worm")
     await source.rename("/worm/14", "/worm/moved")
     await catch_up(sites)
     assert await read_tree(target) == await read_tree(source)
@@ -256,31 +256,31 @@ async def test_policies_are_replicated_on_request_for_whole_buckets(clusters):
         for name in ("whole", "part"):
             resource = f"arn:aws:s3:::{name}/*"
             statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resource}
-            await theirs.set_bucket_policy(name, json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+            await theirs.buckets.set_policy(name, json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
         await catch_up((source, target), roots)
-        assert await target.shares() == []
+        assert await target.shares.list() == []
         await catch_up((source, target), roots, extras=["policies"])
-        assert await own.bucket_policy("whole") == await theirs.bucket_policy("whole")
-        assert [(one.path, one.listing) for one in await target.shares()] == [("/whole", False)]
-        await theirs.set_bucket_policy("whole", None)
-        await source.share("/whole/f", public=True, expires_s=600)
-        await source.share("/whole/f")  # a link is no part of the policy
+        assert await own.buckets.show_policy("whole") == await theirs.buckets.show_policy("whole")
+        assert [(one.path, one.listing) for one in await target.shares.list()] == [("/whole", False)]
+        await theirs.buckets.set_policy("whole", None)
+        await source.shares.create("/whole/f", public=True, expires_s=600)
+        await source.shares.create("/whole/f")  # a link is no part of the policy
         await catch_up((source, target), roots)
-        assert await target.shares() == [
-            one for one in await source.shares() if one.type == "public" and one.path != "/part"
+        assert await target.shares.list() == [
+            one for one in await source.shares.list() if one.type == "public" and one.path != "/part"
         ]
 
 
 async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplog):
     source, target = await clusters.new("a", "/worm/f"), await clusters.new("b", version=4)
-    await source.set_object_lock_config("/worm")
-    await source.set_legal_hold("/worm/f", True)
-    await source.share("/worm", public=True, listing=False)
-    await source.cluster_configure({"snapshot_every_s": 86_400})
-    await source.snapshot_create("locked", expires_s=600, locked=True)
+    await source.admin.retention.enable("/worm")
+    await source.admin.retention.hold("/worm/f", True)
+    await source.shares.create("/worm", public=True, listing=False)
+    await source.admin.cluster.set_settings({"snapshot_every_s": 86_400})
+    await source.snapshots.create("locked", expires_s=600, locked=True)
     await catch_up((source, target), extras=["policies", "settings"])
     assert await read_files(target) == await read_files(source)
-    assert [one.name for one in await target.snapshot_list()] == ["locked"]
+    assert [one.name for one in await target.snapshots.list()] == ["locked"]
     for what in (
         "object lock configuration (/worm)",
         "snapshot lock (locked)",
@@ -296,8 +296,8 @@ async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplo
 async def test_source_with_format_4_leaves_the_configuration_of_the_standby_alone(clusters):
     source, target = await clusters.new("a", "/d/f", version=4), await clusters.new("b")
     await catch_up((source, target))
-    await target.set_lifecycle("/d", [RULE])
-    await target.set_object_lock_config("/d")
-    await target.set_cluster_cors(["*"])
+    await target.admin.lifecycle.set("/d", [RULE])
+    await target.admin.retention.enable("/d")
+    await target.admin.cluster.set_cors(["*"])
     await catch_up((source, target), extras=["policies", "settings"])
-    assert ((await target.lifecycle("/d")).rules, await target.cluster_cors()) == ([RULE], ["*"])
+    assert ((await target.admin.lifecycle.show("/d")).rules, await target.admin.cluster.cors()) == ([RULE], ["*"])

@@ -15,7 +15,14 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.copying.replication import read_status
 from raftfs.copying.replication.bucket import follow_to_bucket, read_record
 from raftfs.copying.replication.bucket.object_headers import legacy_metadata_headers
-from tests.copying.replication.fake_s3_provider import MARKER, S3Object, S3Rejection, S3Request, etag_of, running_provider
+from tests.copying.replication.fake_s3_provider import (
+    MARKER,
+    S3Object,
+    S3Rejection,
+    S3Request,
+    etag_of,
+    running_provider,
+)
 from tests.copying.replication.standby_checker import read_tree
 from tests.copying.replication.test_bucket import catch_up, source  # noqa: F401
 

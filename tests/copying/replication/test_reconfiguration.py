@@ -21,7 +21,7 @@ from tests.copying.replication.standby_checker import catch_up, read_tree, wait_
 async def running_replicator(source, target, roots=("/",)):
     """Run a replicator in the background, and wait until it holds the lease."""
     running = asyncio.create_task(follow(source, target, roots))
-    while not await target.lease_list():
+    while not await target.leases.list():
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     try:
         yield running
@@ -32,7 +32,7 @@ async def running_replicator(source, target, roots=("/",)):
 
 async def test_replicated_paths_can_be_added_widened_and_dropped(clusters):
     source, target = await clusters.new("a", "/d/x/1", "/d/y/2", "/e/3"), await clusters.new("b", "/own")
-    await source.snapshot_create("old")
+    await source.snapshots.create("old")
     await catch_up((source, target), ["/d/x"])
     first = await target.stat("/d/x/1")
     for roots in (["/d/x", "/e"], ["/d", "/e"], ["/d"]):
@@ -72,11 +72,11 @@ async def test_promoted_standby_restarts_replication_only_if_empty_and_given_oth
 async def test_reseeding_preserves_the_old_files_and_snapshots(clusters, version):
     old, new = await clusters.new("a", "/old", version=version), await clusters.new("c", "/new", version=version)
     target = await clusters.new("b", version=version)
-    await old.snapshot_create("monday")
+    await old.snapshots.create("monday")
     await catch_up((old, target))
     await catch_up((new, target), reseed=True)
     assert await read_tree(target) == await read_tree(new)
-    snapshots = await target.snapshot_list()
+    snapshots = await target.snapshots.list()
     assert [one.name.partition("-")[0] for one in snapshots] == ["monday", "replaced"]
     assert await read_tree(target, revision=snapshots[1].revision) == await read_tree(old)
     assert [one.source for one in (await read_status(target)).lags] == ["c"]
@@ -113,12 +113,12 @@ async def test_failback_with_once_returns_after_the_merged_files_are_replicated_
 async def test_once_does_not_rely_on_another_replicator_for_other_paths_or_snapshots(clusters):
     source, target = await clusters.new("a", "/d/f", "/e/f"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
-    await source.snapshot_create("now")
-    await target.lease_acquire(REPLICATOR_LEASE, ttl_s=600)  # simulates a hung replicator
+    await source.snapshots.create("now")
+    await target.leases.acquire(REPLICATOR_LEASE, ttl_s=600)  # simulates a hung replicator
     with pytest.raises(errors.Conflict, match="replicates /d, not /e"):
         await catch_up((source, target), ["/e"])
     await catch_up((source, target), ["/d"])
-    assert [one.name for one in await target.snapshot_list()] == ["now"]
+    assert [one.name for one in await target.snapshots.list()] == ["now"]
 
 
 async def test_detaching_leaves_two_writable_clusters_without_reports_or_snapshots(clusters):
@@ -127,7 +127,7 @@ async def test_detaching_leaves_two_writable_clusters_without_reports_or_snapsho
     await detach(target, source)
     for site in (source, target):
         await site.write("/f", b"own")
-        assert ((await read_status(site)).lags, await site.snapshot_list()) == ([], [])
+        assert ((await read_status(site)).lags, await site.snapshots.list()) == ([], [])
 
 
 @pytest.mark.parametrize("was_waiting", [True, False])
@@ -143,7 +143,7 @@ async def test_notifications_on_a_standby_start_at_its_promotion(clusters, was_w
         await source.write("/bucket/replicated", b"")
         await catch_up((source, target))
     await promote(target)
-    promoted = await target.bookmark()
+    promoted = await target.history.bookmark()
     await target.write("/bucket/first", b"")
     assert (await position.load_or_create()).bookmark == promoted
 

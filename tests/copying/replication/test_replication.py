@@ -32,7 +32,7 @@ CHUNK = limits.CHUNK_BYTES
 async def test_standby_matches_the_source_at_every_marker_under_random_changes(sites, tops, seed, caplog):
     source, rng = sites[0], random.Random(seed)
     if seed % 2:  # several versions of a file then share a batch
-        await sites[1].cluster_configure({"history_versions": 1})
+        await sites[1].admin.cluster.set_settings({"history_versions": 1})
 
     async def change(times: int, pause_s: float) -> None:
         for _ in range(times):
@@ -40,7 +40,7 @@ async def test_standby_matches_the_source_at_every_marker_under_random_changes(s
             for _ in range(rng.choice([1, 1, 1, 2, 4])):
                 add_random_operation(txn, rng)
             with suppress(*EXPECTED_ERRORS):
-                await (source.commit(txn) if rng.random() < 0.93 else source.undelete(rng.choice(["/a", "/b/a"])))
+                await (source.commit(txn) if rng.random() < 0.93 else source.trash.restore(rng.choice(["/a", "/b/a"])))
             await asyncio.sleep(pause_s * rng.random())
 
     for pause_s in (0.02, 0.0):
@@ -67,13 +67,13 @@ async def test_renames_and_copies_are_replicated_as_such_and_removals_can_be_und
     assert await changes_since(target, 0) == await changes_since(source, 0)
     await promote(target)
     for path in ("/e", "/brief"):
-        await target.undelete(path)
+        await target.trash.restore(path)
     assert [await target.read(path) for path in ("/e/g", "/brief")] == [b"text", b"came and went"]
 
 
 async def test_versions_keep_their_timestamps_and_small_changes_are_batched(sites):
     source, target = sites
-    await target.cluster_configure({"history_versions": 3})
+    await target.admin.cluster.set_settings({"history_versions": 3})
     await catch_up(sites)
     for number in range(30):
         await source.write(f"/other{number}", b"x")
@@ -81,7 +81,7 @@ async def test_versions_keep_their_timestamps_and_small_changes_are_batched(site
     await source.set_metadata("/other0", {"label": "new"})
     before = (await read_status(target)).version
     await catch_up(sites)
-    theirs, own = [(await site.history("/f")).versions[:4] for site in sites]
+    theirs, own = [(await site.history.list("/f")).versions[:4] for site in sites]
     assert [await target.read("/f", revision=one.at) for one in own] == [b"29", b"28", b"27", b"26"]
     assert [(one.created_ms, one.modified_ms) for one in own] == [(one.created_ms, one.modified_ms) for one in theirs]
     assert (await read_status(target)).version - before < 12, "versions that the target would not keep are left out"
@@ -139,7 +139,7 @@ async def test_forgotten_version_is_skipped_and_a_rename_still_transfers_no_byte
     gone = await source.write("/f", b"secret")
     await source.rename("/d", "/e")
     await source.write("/f", b"other")
-    await source.forget("/f", gone.revision)
+    await source.history.delete("/f", gone.revision)
     await catch_up(sites, rates=[ScheduledRateLimit(10)])
     assert await read_tree(target) == await read_tree(source)
     assert "comparing the trees" not in caplog.text
@@ -220,4 +220,6 @@ async def test_copies_of_large_directories_do_not_share_a_transaction(sites):
     for name in ("/e", "/f"):
         await source.copy("/d", name)
     await catch_up(sites)
-    assert (await target.quota()).files == (await source.quota()).files > limits.COPY_ENTRIES_MAX
+    assert (
+        (await target.admin.quotas.show()).files == (await source.admin.quotas.show()).files > limits.COPY_ENTRIES_MAX
+    )

@@ -56,7 +56,9 @@ async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clus
 async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_id(clusters):
     source, other, target = [await clusters.new(name) for name in ("files", "files", "standby")]
     for site in (source, other):
-        await site.cluster_configure({"history_versions": 5})  # a first log entry, like a real cluster's format switch
+        await site.admin.cluster.set_settings(
+            {"history_versions": 5}
+        )  # a first log entry, like a real cluster's format switch
     await catch_up((source, target))
     for work in (catch_up((other, target)), detach(target, other)):
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
@@ -71,8 +73,8 @@ async def test_format_4_marker_gets_identity_and_timeline_after_the_upgrade(clus
         await clusters.upgrade(site)
         await catch_up((source, target))
     marker = (await read_status(target)).marker
-    assert marker.source_identity == (await source.cluster_status()).identity is not None
-    assert marker.bookmark == await source.bookmark()
+    assert marker.source_identity == (await source.admin.cluster.status()).identity is not None
+    assert marker.bookmark == await source.history.bookmark()
 
 
 @pytest.mark.sample(1)
@@ -147,5 +149,5 @@ async def test_rollback_is_detected_during_an_incomplete_initial_copy(clusters):
 
 async def test_sync_copies_between_two_clusters_of_the_same_name(clusters):
     production, staging = await clusters.new("files", "/d/f"), await clusters.new("files", "/other")
-    await production.sync_copy("/d", "/d", to=staging)
+    await production.sync.copy("/d", "/d", to=staging)
     assert await staging.read("/d/f") == b"/d/f"

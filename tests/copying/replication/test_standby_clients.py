@@ -27,7 +27,7 @@ WRITES = (
     lambda fs: fs.rename("/team", "/other"),
     lambda fs: fs.rename("/own", "/team/in/own"),
     lambda fs: fs.copy("/own", "/team/in/own"),
-    lambda fs: fs.undelete("/team/in/gone"),
+    lambda fs: fs.trash.restore("/team/in/gone"),
 )
 
 
@@ -40,10 +40,10 @@ async def test_only_replicators_can_write_to_the_replicated_paths_until_promotio
     await catch_up(sites, ["/team/in"])
     await target.write("/own", b"")
     await target.copy("/team/in/f", "/team/beside")
-    new, old = (await target.history("/team/in/f")).versions
+    new, old = (await target.history.list("/team/in/f")).versions
 
     async def forget(revision: int, fs: AsyncClient) -> None:
-        await fs.forget("/team/in/f", revision)
+        await fs.history.delete("/team/in/f", revision)
 
     for write in (*WRITES, *(partial(forget, one.revision) for one in (new, old))):
         with pytest.raises(errors.Forbidden, match="/team/in is read-only, because this cluster is a standby of a"):
@@ -54,7 +54,7 @@ async def test_only_replicators_can_write_to_the_replicated_paths_until_promotio
     with pytest.raises(errors.Forbidden):
         await target.commit(txn)
     assert await read_tree(target, ["/team/in"]) == await read_tree(source, ["/team/in"])
-    assert (await target.forget("/team/in/f", old.revision, as_replicator=True)).versions == [old.revision]
+    assert (await target.history.delete("/team/in/f", old.revision, as_replicator=True)).versions == [old.revision]
     await promote(target)
     await target.write("/team/in/f", b"mine")
 
@@ -89,7 +89,7 @@ async def test_multi_transaction_step_becomes_visible_atomically(sites):
     assert await read_tree(target, ["/team"]) == before
     assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
-    assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
+    assert await target.revision() == (await target.snapshots.create("now")).revision == status.shown
     reasons = []
     UNAVAILABLE_REASON.set(reasons)
     writing = asyncio.create_task(target.write("/own", b"delayed", timeout=120))
@@ -113,6 +113,6 @@ async def test_promotion_undoes_a_partial_step_and_preserves_it_in_a_snapshot(si
         marker = await promote(target)
         running.cancel()
     assert await read_tree(target, ["/team"]) == await read_tree(source, ["/team"], marker.revision)
-    (snapshot,) = (one for one in await target.snapshot_list() if one.name.startswith("unfinished"))
+    (snapshot,) = (one for one in await target.snapshots.list() if one.name.startswith("unfinished"))
     assert await target.read("/team/f0", revision=snapshot.revision) == b""
     await target.write("/team/a", b"mine")

@@ -47,21 +47,21 @@ async def write_history(site: AsyncClient, path: str) -> list[str]:
 
 async def test_histories_are_equal_after_the_initial_copy_and_after_later_changes(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     await source.mkdir("/worm")
-    await source.set_object_lock_config("/worm", "governance", days=1)
+    await source.admin.retention.enable("/worm", "governance", days=1)
     for name in ("initial", "later"):
         for bucket in ("docs", "worm"):
             await write_history(source, f"/{bucket}/{name}/file")
         await source.write(f"/worm/{name}/file", b"locked", object_lock=RETENTION)
         await source.copy(f"/docs/{name}/file", f"/docs/copy-{name}")
-        await source.snapshot_create(name)
+        await source.snapshots.create(name)
         await source.remove(f"/worm/{name}", recursive=True)
         await catch_up(sites)
         await assert_same_histories(source, target)
 
-    oldest = (await source.history("/worm/initial/file")).versions[-1]
-    await source.set_legal_hold(oldest.path, True, revision=oldest.revision)
+    oldest = (await source.history.list("/worm/initial/file")).versions[-1]
+    await source.admin.retention.hold(oldest.path, True, revision=oldest.revision)
     await catch_up(sites)
     await assert_same_histories(source, target)
     version = (await read_status(target)).version
@@ -77,24 +77,24 @@ async def test_file_that_was_deleted_before_versioning_stays_deleted_on_both_clu
         AsyncClient(other.urls[0]) as target,
     ):
         await source.write("/docs/file", b"deleted", parents=True)
-        await source.snapshot_create("before")
+        await source.snapshots.create("before")
         await catch_up((source, target))
         await source.remove("/docs/file")
         await catch_up((source, target))
-        await source.set_bucket("docs", versioning="Enabled")
+        await source.buckets.set("docs", versioning="Enabled")
         await catch_up((source, target))
         for cluster, site in ((one, source), (other, target)):
-            await site.cluster_configure({"history_age_s": 0})
+            await site.admin.cluster.set_settings({"history_age_s": 0})
             while (await cluster.nodes["n1"].service.proposer.propose(Prune())).pruned:
                 pass
             await catch_up((source, target))
             assert await read_histories(site) == {}
-            assert await site.find_version("/docs/file", "null") is None
+            assert await site.history.show("/docs/file", "null") is None
 
 
 async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     written = [
         await source.write("/docs/hot", b"%d" % number, metadata={"padding": "x" * 2000}) for number in range(100)
     ]
@@ -107,7 +107,7 @@ async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):
     assert 32 * 2000 // 2 < relay.received_bytes < 100 * 2000
     await assert_same_histories(source, target)
 
-    await source.forget("/docs/hot", written[0].revision)
+    await source.history.delete("/docs/hot", written[0].revision)
     await source.write("/docs/hot", b"and again")
     await catch_up(sites)
     await assert_same_histories(source, target)
@@ -137,12 +137,12 @@ async def test_directories_have_the_times_of_the_source(sites):
 
 async def test_deleted_versions_are_withheld_until_they_are_restored_or_purged(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     ids = {path: await write_history(source, path) for path in ("/docs/mistake", "/docs/personal")}
     await catch_up(sites)
     before = await read_histories(source)
     for path, (first, *_) in ids.items():
-        await source.forget(path, version_ids=[first])
+        await source.history.delete(path, version_ids=[first])
     await catch_up(sites)
     await assert_same_histories(source, target)
     assert (await read_status(target)).withheld.versions == 2
@@ -157,7 +157,7 @@ async def test_deleted_versions_are_withheld_until_they_are_restored_or_purged(s
 
 async def test_versions_that_only_a_former_source_has_are_kept_and_reported(sites):
     old, new = sites
-    await old.create_bucket("docs", versioning="Enabled")
+    await old.buckets.create("docs", versioning="Enabled")
     common, *_ = await write_history(old, "/docs/common")
     await catch_up(sites)
     await promote(new)
@@ -165,7 +165,7 @@ async def test_versions_that_only_a_former_source_has_are_kept_and_reported(site
     await old.write("/docs/late", b"merged")
     await catch_up((new, old), await fail_back(new, old))
     await new.write("/docs/late", b"newer")
-    await new.forget("/docs/common", version_ids=[common])
+    await new.history.delete("/docs/common", version_ids=[common])
     await catch_up((new, old))
     found = await read_histories(old)
     assert only_copy.version_id in [one.version_id for one in found["/docs/late"]]
@@ -175,7 +175,7 @@ async def test_versions_that_only_a_former_source_has_are_kept_and_reported(site
 
 async def test_a_switchover_leaves_both_clusters_with_the_same_histories(sites):
     old, new = sites
-    await old.create_bucket("docs", versioning="Enabled")
+    await old.buckets.create("docs", versioning="Enabled")
     await write_history(old, "/docs/plan")
     await catch_up(sites)
     before = await read_histories(old)
@@ -187,7 +187,7 @@ async def test_a_switchover_leaves_both_clusters_with_the_same_histories(sites):
 
 async def test_a_standby_of_an_earlier_release_catches_up(clusters):
     source, target = await clusters.new("a"), await clusters.new("b", version=5)
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     await write_history(source, "/docs/plan")
     await source.write("/docs/single", b"only version")
     await catch_up((source, target))
@@ -199,7 +199,9 @@ async def test_a_standby_of_an_earlier_release_catches_up(clusters):
 
     standby = await Standby.load(target)  # as when a replicator of release 0.2.0 takes over for a while
     await standby.commit(standby.copy_marker_with(version_cursor=None))
-    await source.forget("/docs/plan", version_ids=[(await source.history("/docs/plan")).versions[-1].version_id])
+    await source.history.delete(
+        "/docs/plan", version_ids=[(await source.history.list("/docs/plan")).versions[-1].version_id]
+    )
     await catch_up((source, target))
     await assert_same_histories(source, target)
 
@@ -207,9 +209,9 @@ async def test_a_standby_of_an_earlier_release_catches_up(clusters):
 async def test_a_lock_that_the_standby_rejects_is_reported_and_retried(sites):
     source, target = sites
     await source.mkdir("/worm")
-    await source.set_object_lock_config("/worm", "compliance", days=30)
+    await source.admin.retention.enable("/worm", "compliance", days=30)
     await write_history(source, "/worm/file")
-    await target.cluster_configure({"retention_days_max": 1})
+    await target.admin.cluster.set_settings({"retention_days_max": 1})
     await catch_up(sites)
     assert await left_out(target) == {"version": 3, "object lock configuration": 1, "cluster setting": 1}
     assert len((await read_histories(target))["/worm/file"]) == 4
@@ -220,7 +222,7 @@ async def test_a_lock_that_the_standby_rejects_is_reported_and_retried(sites):
 async def test_many_paths_under_a_history_policy_get_their_versions(clusters):
     source, target = await clusters.new("a"), await clusters.new("b")
     await source.mkdir("/wiki")
-    await source.set_history_policy("/wiki", HistoryPolicy())
+    await source.admin.history_policies.set("/wiki", HistoryPolicy())
     for content in (b"old", b"new"):
         async with source.transaction() as txn:
             for number in range(limits.TRANSACTION_OPERATIONS_MAX // 3):  # more than are compared together
@@ -234,12 +236,12 @@ async def test_many_paths_under_a_history_policy_get_their_versions(clusters):
 async def test_histories_are_equal_after_random_changes(sites, seed):
     source, target = sites
     rng = random.Random(seed)
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
 
     async def forget(path: str) -> None:
         ids = [one.version_id for one in (await read_histories(source)).get(path, [])]
         if ids:
-            await source.forget(path, version_ids=[rng.choice(ids)])
+            await source.history.delete(path, version_ids=[rng.choice(ids)])
 
     async def change() -> None:
         path, other = (f"/docs/{rng.choice('ab')}/{rng.choice('xyz')}" for _ in range(2))
@@ -251,10 +253,10 @@ async def test_histories_are_equal_after_random_changes(sites, seed):
             lambda: source.rename(path[:-2], other[:-2]),
             lambda: source.copy(path, other, replace=True),
             lambda: source.set_metadata(path, {"label": str(rng.randrange(9))}),
-            lambda: source.undelete(path),
+            lambda: source.trash.restore(path),
             lambda: forget(path),
-            lambda: source.set_bucket("docs", versioning="Suspended" if seed % 3 == 0 else "Enabled"),
-            lambda: source.set_bucket("docs", versioning="Enabled"),
+            lambda: source.buckets.set("docs", versioning="Suspended" if seed % 3 == 0 else "Enabled"),
+            lambda: source.buckets.set("docs", versioning="Enabled"),
         ]
         with suppress(*EXPECTED_ERRORS, errors.Pruned):
             await rng.choice(actions)()
@@ -275,13 +277,13 @@ async def test_a_running_replicator_copies_versions_of_a_new_bucket_and_later_ch
             await asyncio.sleep(0.1)
 
     async with replicating(sites):
-        await source.create_bucket("docs", versioning="Enabled")
+        await source.buckets.create("docs", versioning="Enabled")
         first, *_ = await write_history(source, "/docs/plan")
-        await source.set_object_lock_config("/docs", "compliance", days=1)
+        await source.admin.retention.enable("/docs", "compliance", days=1)
         await write_history(source, "/docs/locked")
         await wait_until_equal()
         await write_history(source, "/docs/later")
-        await source.forget("/docs/plan", version_ids=[first])
+        await source.history.delete("/docs/plan", version_ids=[first])
         await wait_until_equal()
 
 
@@ -289,13 +291,13 @@ async def test_a_running_replicator_copies_versions_of_a_new_bucket_and_later_ch
 async def test_a_locked_version_that_becomes_current_again_stays_locked(sites):
     source, target = sites
     await source.mkdir("/worm")
-    await source.set_object_lock_config("/worm", "compliance", days=1)
+    await source.admin.retention.enable("/worm", "compliance", days=1)
     await catch_up(sites)
     written = await source.write("/worm/file", b"data")
     await source.remove("/worm/file")
     await catch_up(sites)
-    (marker,) = (await source.history("/worm/file")).removals
-    await source.forget("/worm/file", version_ids=[marker.version_id])
+    (marker,) = (await source.history.list("/worm/file")).removals
+    await source.history.delete("/worm/file", version_ids=[marker.version_id])
     await catch_up(sites)
     (original,) = (await read_histories(source))["/worm/file"]
     *earlier, current = (await read_histories(target))["/worm/file"]

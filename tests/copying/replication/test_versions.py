@@ -16,7 +16,7 @@ async def read_versions(site: AsyncClient, *paths: str) -> dict[tuple[str, str |
     """Return the data of each version by path and ID; None for a delete marker."""
     found: dict[tuple[str, str | None], bytes | None] = {}
     for path in paths:
-        page = await site.history(path)
+        page = await site.history.list(path)
         for version in page.versions:
             found[path, version.version_id] = await site.read(path, revision=version.since)
         found |= {(path, removal.version_id): None for removal in page.removals}
@@ -26,10 +26,10 @@ async def read_versions(site: AsyncClient, *paths: str) -> dict[tuple[str, str |
 async def test_a_promoted_standby_has_the_version_ids_of_the_source(sites):
     source, target = sites
     await source.write("/docs/before", b"null version", parents=True)
-    await source.set_bucket("docs", versioning="Enabled")
+    await source.buckets.set("docs", versioning="Enabled")
     await source.write("/docs/dir/initial", b"initial", parents=True)
     for site in sites:
-        await site.cluster_configure({"history_versions": 2})
+        await site.admin.cluster.set_settings({"history_versions": 2})
     await catch_up(sites)
     for number in range(8):
         await source.write("/docs/plan", b"draft %d" % number)
@@ -40,7 +40,7 @@ async def test_a_promoted_standby_has_the_version_ids_of_the_source(sites):
     await source.rename("/docs/dir/initial", "/docs/moved")
     await source.write("/docs/large", bytes(limits.INLINE_BYTES_MAX + 1))
     await source.remove("/docs/plan")
-    await source.undelete("/docs/plan")
+    await source.trash.restore("/docs/plan")
     await source.remove("/docs/before")
     await catch_up(sites)
     await promote(target)
@@ -52,16 +52,16 @@ async def test_a_promoted_standby_has_the_version_ids_of_the_source(sites):
 
 async def test_a_recreated_bucket_shows_no_old_versions_after_a_failover(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     old = [await source.write(path, b"old") for path in ("/docs/plan", "/docs/plan", "/docs/gone", "/docs/gone")]
     await catch_up(sites)
-    await source.delete_bucket("docs", force=True)
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.delete("docs", force=True)
+    await source.buckets.create("docs", versioning="Enabled")
     new = await source.write("/docs/plan", b"new")
     await catch_up(sites)
     await promote(target)
-    assert [await target.find_version(one.path, one.version_id) for one in old] == [None] * 4
-    assert await target.find_version(new.path, new.version_id) is not None
+    assert [await target.history.show(one.path, one.version_id) for one in old] == [None] * 4
+    assert await target.history.show(new.path, new.version_id) is not None
 
 
 async def test_promotion_skips_the_revisions_that_the_source_may_have_used(sites):
@@ -81,11 +81,11 @@ async def test_promotion_skips_the_revisions_that_the_source_may_have_used(sites
 async def test_history_policies_follow_the_source(sites):
     source, target = sites
     for name in ("all", "some", "none"):
-        await source.create_bucket(name, versioning="Enabled")
-    await source.set_history_policy("/some", HistoryPolicy(versions=50))
-    await source.set_history_policy("/none", None)
+        await source.buckets.create(name, versioning="Enabled")
+    await source.admin.history_policies.set("/some", HistoryPolicy(versions=50))
+    await source.admin.history_policies.set("/none", None)
     await catch_up(sites)
-    found = {one.path: one.policy for one in await target.history_policies()}
+    found = {one.path: one.policy for one in await target.admin.history_policies.list()}
     assert found == {"/all": HistoryPolicy(), "/some": HistoryPolicy(versions=50)}
 
 
@@ -99,25 +99,25 @@ async def test_public_flags_are_replicated_only_with_the_policies(sites, caplog:
     assert (await target.stat("/site/logo")).public
     await source.copy("/site/logo", "/site/copy", public=True)
     await source.write("/site/page", b"2", public=True)
-    await source.set_public("/site/logo", False)
-    await source.cluster_configure({"ignore_public_acls": 1})
+    await source.shares.set_public("/site/logo", False)
+    await source.admin.cluster.set_settings({"ignore_public_acls": 1})
     await catch_up(sites)
     assert [(await target.stat(f"/site/{name}")).public for name in ("logo", "copy", "page")] == [False, True, True]
-    assert (await target.cluster_settings()).ignore_public_acls == 1
+    assert (await target.admin.cluster.settings()).ignore_public_acls == 1
 
 
 async def test_failback_merges_version_ids_and_bucket_settings(sites):
     old, new = sites
-    await old.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    await old.buckets.create("docs", versioning="Enabled", tags={"team": "a"})
     await catch_up(sites)
     unreplicated = await old.write("/docs/plan", b"only here")
-    await old.set_bucket("docs", tags={"team": "b"})
+    await old.buckets.set("docs", tags={"team": "b"})
     await promote(new)
     await fail_back(new, old, merge=["/"])
     await follow(new, old, once=True)
     for site in sites:
         assert (await site.stat("/docs/plan")).version_id == unreplicated.version_id
-        assert (await site.bucket("docs")).tags == {"team": "b"}
+        assert (await site.buckets.show("docs")).tags == {"team": "b"}
     with pytest.raises(errors.RaftfsError):
         await old.write("/docs/plan", b"")
 
@@ -125,16 +125,16 @@ async def test_failback_merges_version_ids_and_bucket_settings(sites):
 @pytest.mark.parametrize("is_prompt", [False, True])
 async def test_a_bucket_shows_no_versions_of_a_renamed_one_after_a_failover(sites, is_prompt):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     old = [await source.write("/docs/plan", b"old") for _ in range(2)]
     await catch_up(sites)
     await source.rename("/docs", "/archive")
-    await source.create_bucket("docs")
+    await source.buckets.create("docs")
     if is_prompt:
         await catch_up(sites)
-    await source.set_bucket("docs", versioning="Enabled")
+    await source.buckets.set("docs", versioning="Enabled")
     await catch_up(sites)
     # A standby's export has whatever could become visible later.
     assert not [one async for one in export_versions(target, "/docs") if one.versions]
     await promote(target)
-    assert [await target.find_version(one.path, one.version_id) for one in old] == [None] * 2
+    assert [await target.history.show(one.path, one.version_id) for one in old] == [None] * 2

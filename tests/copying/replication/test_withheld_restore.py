@@ -63,9 +63,9 @@ async def test_wipes_of_all_kinds_are_undone(sites):
     source, target = sites
     for name in ("docs", "gone", "suspended"):
         await source.write(f"/{name}/at-once/several", b"before versioning", parents=True)
-        await source.set_bucket(name, versioning="Enabled")
+        await source.buckets.set(name, versioning="Enabled")
         await write_keys(source, f"/{name}/at-once")
-    await source.set_bucket("suspended", versioning="Suspended")
+    await source.buckets.set("suspended", versioning="Suspended")
     await source.write("/suspended/at-once/single", b"the null version")
     await catch_up(sites)
     await source.write("/docs/slowly/several", b"replayed", parents=True)
@@ -99,7 +99,7 @@ async def test_wipes_of_all_kinds_are_undone(sites):
 
 async def test_a_restore_that_cannot_finish_fails_and_is_continued(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     await write_keys(source, "/docs")
     await catch_up(sites)
     expected = await describe(source)
@@ -118,7 +118,7 @@ async def test_a_restore_that_cannot_finish_fails_and_is_continued(sites):
 
 async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites, caplog):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     await write_keys(source, "/docs")
     await catch_up(sites)
     expected = await describe(source)
@@ -135,7 +135,7 @@ async def test_a_bucket_that_was_deleted_with_its_contents_is_restored(sites, ca
 async def test_a_recreated_bucket_never_hides_what_is_reported_as_restored(sites, caplog):
     source, target = sites
     for name in ("before", "after"):
-        await source.create_bucket(name, versioning="Enabled")
+        await source.buckets.create(name, versioning="Enabled")
         await write_keys(source, f"/{name}")
     await catch_up(sites)
     expected = await describe(source)
@@ -145,18 +145,18 @@ async def test_a_recreated_bucket_never_hides_what_is_reported_as_restored(sites
     await catch_up(sites)
     await promote(target)
 
-    await target.create_bucket("before")
+    await target.buckets.create("before")
     withheld = (await read_status(target)).withheld
     with pytest.raises(errors.Conflict, match="raftfs bucket set before --versioning"):
         await restore_withheld(target, "/before")
     assert (await read_status(target)).withheld == withheld
-    await target.set_bucket("before", versioning="Enabled")
+    await target.buckets.set("before", versioning="Enabled")
     caplog.clear()
     assert await restore_withheld(target, "/before")
     assert "bucket policy, lifecycle rules and quota" in caplog.text
 
     await target.buckets.delete("after", force=True)
-    await target.create_bucket("after", versioning="Enabled")
+    await target.buckets.create("after", versioning="Enabled")
     for _ in range(2):
         with pytest.raises(errors.Conflict, match="rename it back"):
             await restore_withheld(target, "/after")
@@ -168,13 +168,13 @@ async def test_a_recreated_bucket_never_hides_what_is_reported_as_restored(sites
 
 async def test_files_of_a_recreated_bucket_that_are_only_in_the_trash_are_reported(sites):
     source, target = sites
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     await source.write("/docs/plan", b"plan")
     await catch_up(sites)
     await source.buckets.delete("docs", force=True)
     await catch_up(sites)
     await promote(target)
-    await target.create_bucket("docs")
+    await target.buckets.create("docs")
     with pytest.raises(errors.Conflict, match="trash restore /docs /docs-old --revision=") as raised:
         await restore_withheld(target, "/docs")
     await target.trash.restore("/docs", "/docs-old", revision=int(raised.value.detail.rpartition("=")[2].strip("`")))
@@ -184,7 +184,7 @@ async def test_files_of_a_recreated_bucket_that_are_only_in_the_trash_are_report
 @pytest.mark.deep
 async def test_a_former_source_keeps_the_delete_markers_of_its_own_clients(sites):
     old, new = sites
-    await old.create_bucket("docs", versioning="Enabled")
+    await old.buckets.create("docs", versioning="Enabled")
     await write_keys(old, "/docs")
     await catch_up(sites)
     await switch_over(old, new)
@@ -201,17 +201,17 @@ async def test_a_former_source_keeps_the_delete_markers_of_its_own_clients(sites
 async def test_files_under_a_history_policy_are_restored_without_version_ids(sites):
     source, target = sites
     await source.mkdir("/wiki")
-    await source.set_history_policy("/wiki", HistoryPolicy())
+    await source.admin.history_policies.set("/wiki", HistoryPolicy())
     await catch_up(sites)
     written = [await source.write("/wiki/page", data) for data in (b"one", b"two", b"three")]
     await source.write("/wiki/deleted", b"one")
     await source.remove("/wiki/deleted")
     await catch_up(sites)
     expected = await describe(source)
-    history = await source.history("/wiki/deleted")
-    await source.forget("/wiki/deleted", [one.revision for one in (*history.versions, *history.removals)])
+    history = await source.history.list("/wiki/deleted")
+    await source.history.delete("/wiki/deleted", [one.revision for one in (*history.versions, *history.removals)])
     for one in reversed(written):
-        await source.forget("/wiki/page", one.revision)
+        await source.history.delete("/wiki/page", one.revision)
         await catch_up(sites)
     await promote(target)
     await restore_withheld(target)
@@ -224,7 +224,7 @@ async def test_files_under_a_history_policy_are_restored_without_version_ids(sit
 async def test_random_permanent_deletions_are_undone_despite_an_interruption(sites, seed):
     source, target = sites
     rng = random.Random(seed)
-    await source.create_bucket("docs", versioning="Enabled")
+    await source.buckets.create("docs", versioning="Enabled")
     for _ in range(40):
         path = f"/docs/{rng.choice('ab')}/{rng.choice('xyz')}"
         with suppress(errors.NotFound):

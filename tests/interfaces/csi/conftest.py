@@ -17,6 +17,6 @@ async def store(tmp_path) -> AsyncIterator[VolumeStore]:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
         AsyncClient(cluster.urls, token=ROOT) as root,
-        AsyncClient(cluster.urls, token=await root.token_create("csi", ["admin:/volumes"])) as client,
+        AsyncClient(cluster.urls, token=await root.admin.tokens.create("csi", ["admin:/volumes"])) as client,
     ):
         yield VolumeStore(client, "/volumes")

@@ -223,7 +223,7 @@ async def test_an_existing_directory_is_neither_deleted_nor_given_a_quota(
     """The PersistentVolume even has our annotation, and names a directory that the provisioner could change."""
     volume_id = await filled(store)
     path = store.path(volume_id)
-    quota = await store.client.quota(path)
+    quota = await store.client.admin.quotas.show(path)
     volume = released_volume("static")
     volume["spec"]["csi"]["volumeAttributes"] = {"path": path}
     api.add_volume(volume)
@@ -239,4 +239,4 @@ async def test_an_existing_directory_is_neither_deleted_nor_given_a_quota(
         await provisioner.reclaim(volume)
     await provisioner.audit()
     assert await content(store, volume_id) == b"data"
-    assert await store.client.quota(path) == quota
+    assert await store.client.admin.quotas.show(path) == quota

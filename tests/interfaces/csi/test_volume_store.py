@@ -47,7 +47,7 @@ async def test_a_volumes_token_is_confined_to_its_directory_and_quota(store: Vol
         for attempt in (
             lambda: pod.read(f"{store.path(other)}/a/file"),
             lambda: pod.set_metadata(f"/volumes/.claims/{mine}", {"namespace": "bank"}),
-            lambda: pod.set_quota(path, bytes_max=10**9),
+            lambda: pod.admin.quotas.set(path, bytes_max=10**9),
             lambda: pod.remove(path, recursive=True),
         ):
             with pytest.raises(errors.Forbidden):
@@ -100,7 +100,7 @@ async def test_abandoning_a_claim_leaks_nothing_and_keeps_retained_files(store: 
     new, restored, unrecorded = request("new"), request("restored", restore_from=deleted), request("unrecorded")
     await store.create(new)
     await store.restore(restored, set())
-    await store.client.undelete(store.path(deleted), store.path(unrecorded.volume_id))  # killed before its record
+    await store.client.trash.restore(store.path(deleted), store.path(unrecorded.volume_id))  # killed before its record
     for asked in request("never-started"), new, restored, unrecorded:
         await abandon(asked)
     assert await existing(store) == set()

@@ -51,7 +51,7 @@ def _wait_for_watch(watching: Path, writing: Path) -> None:
 
 
 def count_head_requests(fs: Client) -> int:
-    with urllib.request.urlopen(f"{fs.cluster_status().members[0].url}/metrics") as response:
+    with urllib.request.urlopen(f"{fs.admin.cluster.status().members[0].url}/metrics") as response:
         lines = response.read().decode().splitlines()
     return sum(
         int(float(line.split()[-1])) for line in lines if "_count{" in line and 'method="HEAD",route="files"' in line
@@ -113,7 +113,7 @@ def store() -> Iterator[Client]:
     """A cluster in a separate process: a page fault on a mapped file would block all threads of this one."""
     skip_unless_mountable()
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:  # it starts with the oldest format
+        while fs.admin.cluster.status().format != FORMAT_VERSION:  # it starts with the oldest format
             pass
         yield fs
 

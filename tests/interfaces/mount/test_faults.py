@@ -71,7 +71,7 @@ QUORUM = ("n1", "n2")
 def cluster() -> Iterator[LocalCluster]:
     skip_unless_mountable()
     with LocalCluster(nodes=3) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             time.sleep(0.05)
         yield cluster
 
@@ -374,7 +374,7 @@ def test_unmount_without_a_cluster_copies_unsaved_files_locally(
     (mounts["late"].directory / "full").mkdir()
     fsync_directory(mounts["late"].directory)
     with cluster.client() as fs:
-        fs.set_quota("/full", bytes_max=10)
+        fs.admin.quotas.set("/full", bytes_max=10)
     rejected = os.open(mounts["late"].directory / "full" / "refused", os.O_CREAT | os.O_WRONLY)
     os.write(rejected, b"eleven byte")
     assert _errno_of(lambda: os.fsync(rejected)) == errno.EDQUOT
@@ -426,7 +426,7 @@ def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_p
         fs.mkdir(f"/{folder}")
         fs.write("/log", b"first\n")
         fs.write(f"/{folder}/log", b"first\n")
-        token.write_text(fs.token_create(folder, ["reader:/", f"writer:/{folder}"]))
+        token.write_text(fs.admin.tokens.create(folder, ["reader:/", f"writer:/{folder}"]))
         revision = fs.stat("/log").revision
         mounted = MountProcess(tmp_path / "mount", asking.url, "-o", f"token=@{token}{options}")
         top = mounted.directory
@@ -466,7 +466,7 @@ def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path:
     with asking.client() as fs:
         fs.mkdir("/part-locks")
         foreign = fs.write("/part-foreign", b"").inode
-        (token := tmp_path / "token").write_text(fs.token_create("locker", ["writer:/part-locks"]))
+        (token := tmp_path / "token").write_text(fs.admin.tokens.create("locker", ["writer:/part-locks"]))
         mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/part-locks", "-o", f"token=@{token}")
         with (mounted.directory / "a").open("wb") as renamed, (mounted.directory / "b").open("wb") as deleted:
             fs.rename("/part-locks/a", "/part-locks/c")
@@ -518,14 +518,14 @@ def test_revoked_or_downgraded_token_makes_writes_fail(asking: LocalCluster, tmp
     with asking.client() as fs:
         fs.mkdir("/home")
         token = tmp_path / "token"
-        token.write_text(fs.token_create("ada", ["writer:/home"]))
+        token.write_text(fs.admin.tokens.create("ada", ["writer:/home"]))
         mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/home", "-o", f"token=@{token}")
         file = mounted.directory / "file"
         file.write_text("one")
-        fs.token_revoke("ada")
+        fs.admin.tokens.revoke("ada")
         wait_for(lambda: _errno_of(lambda: file.write_text("two")) == errno.EACCES, "the end of the token")
         assert fs.read("/home/file") in (b"one", b"")
-        token.write_text(fs.token_create("ada", ["reader:/home"]))
+        token.write_text(fs.admin.tokens.create("ada", ["reader:/home"]))
         wait_for(lambda: _errno_of(file.read_text) == 0, "the new token")
         assert _errno_of(lambda: file.write_text("three")) == errno.EACCES
         with pytest.raises(PermissionError):
@@ -543,12 +543,12 @@ def test_directory_locks_are_local_for_a_reader_and_denied_after_a_revocation(
     with asking.client() as fs:
         fs.mkdir("/part-jobs")
         token = tmp_path / "token"
-        token.write_text(fs.token_create("worker", ["writer:/part-jobs"]))
+        token.write_text(fs.admin.tokens.create("worker", ["writer:/part-jobs"]))
         mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/part-jobs", "-o", f"token=@{token}")
         try:
-            fs.token_revoke("worker")
+            fs.admin.tokens.revoke("worker")
             assert _errno_of(lock_directory) == errno.EACCES
-            token.write_text(fs.token_create("worker", ["reader:/part-jobs"]))
+            token.write_text(fs.admin.tokens.create("worker", ["reader:/part-jobs"]))
             wait_for(lambda: _errno_of(lock_directory) == 0, "a local lock")
             lock_directory()
         finally:
@@ -612,8 +612,8 @@ def test_machine_that_lost_its_locks_cannot_change_the_journal(
         journal = os.open(folder / "db-journal", os.O_WRONLY | os.O_CREAT)
         if is_synced:
             os.fsync(journal)
-        for lease in fs.lease_list():
-            fs.lease_release(lease.name)
+        for lease in fs.leases.list():
+            fs.leases.release(lease.name)
         os.write(journal, b"old pages")
         assert _errno_of(lambda: os.fsync(journal)) == errno.EIO
         _errno_of(lambda: os.close(journal))

@@ -108,7 +108,7 @@ def machines(tmp_path: Path) -> Iterator[NetworkedMounts]:
     try:
         network.up()
         with network.enter_hub_namespace(), LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-            while fs.cluster_status().format != FORMAT_VERSION:
+            while fs.admin.cluster.status().format != FORMAT_VERSION:
                 time.sleep(0.05)
             port = cluster.url.rpartition(":")[2]
             address = network.addresses[HUB]

@@ -20,7 +20,7 @@ def test_point_in_time_mount_is_read_only_and_ignores_later_changes(store: Clien
     then = datetime.now().isoformat()
     time.sleep(0.05)
     mounts = [MountProcess(tmp_path / "at", f"{store.options.endpoints[0]}:/past", "--at", then)]
-    revision = str(store.revision_at(then))
+    revision = str(store.history.revision_at(then))
     mounts.append(MountProcess(tmp_path / "revision", f"{store.options.endpoints[0]}:/past", "--revision", revision))
     assert (tmp_path / "at" / "sub" / "changed").read_bytes() == b"old"
     store.write("/past/sub/changed", b"newer")

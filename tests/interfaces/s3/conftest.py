@@ -70,9 +70,9 @@ def run_endpoint(
     server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node.url,), token=root)))
     try:
         with Client(node.url, token=root) as fs:
-            while fs.cluster_status().format != FORMAT_VERSION:  # a new cluster starts at the first format
+            while fs.admin.cluster.status().format != FORMAT_VERSION:  # a new cluster starts at the first format
                 pass
-            secret = fs.token_create("everything", ["admin:/"], s3=True)
+            secret = fs.admin.tokens.create("everything", ["admin:/"], s3=True)
             thread.run(server.__aenter__())
             yield Endpoint(server.url, fs, "everything", secret)
     finally:

@@ -70,11 +70,11 @@ def test_pending_derivations_are_limited() -> None:
 def test_a_key_is_authorized_before_its_body_is_examined(endpoint: Endpoint) -> None:
     assert "must be encrypted" in send(endpoint, "PUT", f"{PREFIX}add-user", accessKey="x").json()["Message"]
     for grant in ("writer:/", "admin:/team"):
-        secret = endpoint.fs.token_create("not-an-admin", [grant], s3=True)
+        secret = endpoint.fs.admin.tokens.create("not-an-admin", [grant], s3=True)
         limited = endpoint._replace(key="not-an-admin", secret=secret)
         for method, name in (("PUT", "add-user"), ("GET", "list-users"), ("GET", "info")):
             assert send(limited, method, PREFIX + name, accessKey="x").json()["Code"] == "AccessDenied"
-        endpoint.fs.token_revoke("not-an-admin")
+        endpoint.fs.admin.tokens.revoke("not-an-admin")
         assert send(limited, "PUT", f"{PREFIX}add-service-account").json()["Code"] == "InvalidAccessKeyId"
 
 
@@ -105,15 +105,15 @@ def test_a_bucket_named_minio_keeps_its_keys(endpoint: Endpoint, s3: Any) -> Non
         assert s3.get_object(Bucket="minio", Key="admin/v3/info")["Body"].read() == b"an object"
         assert send(endpoint, "GET", f"{PREFIX}info").json()["mode"] == "online"
     finally:
-        endpoint.fs.delete_bucket("minio", force=True)
+        endpoint.fs.buckets.delete("minio", force=True)
 
 
 def test_quota_keeps_the_limit_on_files(endpoint: Endpoint, bucket: str) -> None:
     admin = admin_client(endpoint)
-    endpoint.fs.set_quota(f"/{bucket}", files_max=7)
+    endpoint.fs.admin.quotas.set(f"/{bucket}", files_max=7)
     for size, bytes_max in ((1000, 1000), (0, None)):
         admin.bucket_quota_set(bucket, size)
-        quota = endpoint.fs.quota(f"/{bucket}")
+        quota = endpoint.fs.admin.quotas.show(f"/{bucket}")
         assert (quota.files_max, quota.bytes_max) == (7, bytes_max)
         assert json.loads(admin.bucket_quota_get(bucket))["quota"] == size
     assert rejection(admin.bucket_quota_set, "no-such-bucket", 1)["Code"] == "NoSuchBucket"

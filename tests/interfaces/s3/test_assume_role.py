@@ -52,7 +52,7 @@ def test_session_of_an_iceberg_catalog(endpoint: Endpoint, s3: Any, bucket: str,
 
 
 def test_session_never_exceeds_or_outlives_its_parent(endpoint: Endpoint, bucket: str) -> None:
-    parent = Key(endpoint.url, bucket, endpoint.fs.token_create(bucket, [f"writer:/{bucket}/a"], s3=True))
+    parent = Key(endpoint.url, bucket, endpoint.fs.admin.tokens.create(bucket, [f"writer:/{bucket}/a"], s3=True))
     sessions = [parent.assume_role(), parent.assume_role(policy(allow("*", "*")))]
     for session in sessions:
         session.must("PUT", f"/{bucket}/a/x", "data")
@@ -60,7 +60,7 @@ def test_session_never_exceeds_or_outlives_its_parent(endpoint: Endpoint, bucket
         assert session.outcome(Request("PUT", f"/{bucket}/b/x", "data")) == DENIED
         assert error_of(assume, sts(endpoint, session.id, session.secret))[0] == "AccessDenied"
 
-    endpoint.fs.token_revoke(parent.id)
+    endpoint.fs.admin.tokens.revoke(parent.id)
     for session in sessions:
         assert session.outcome(Request("GET", f"/{bucket}/a/x")) == "403 InvalidAccessKeyId"
     assert error_of(assume, sts(endpoint, parent.id, parent.secret))[0] == "InvalidClientTokenId"
@@ -68,8 +68,8 @@ def test_session_never_exceeds_or_outlives_its_parent(endpoint: Endpoint, bucket
 
 def test_session_follows_the_policy_of_its_user(endpoint: Endpoint, bucket: str) -> None:
     fs = endpoint.fs
-    fs.policy_set(bucket, policy(allow("*", f"{bucket}/*")))
-    fs.user_set(bucket, secret="user-secret", policies=[bucket])
+    fs.admin.policies.set(bucket, policy(allow("*", f"{bucket}/*")))
+    fs.admin.users.set(bucket, secret="user-secret", policies=[bucket])
     session = Key(endpoint.url, bucket, "user-secret").assume_role(polaris_policy(bucket, "table"))
     requests = [Request(method, f"/{bucket}/table/x") for method in ("PUT", "GET", "HEAD")]
     listing = Request("GET", f"/{bucket}?prefix=table%2F")
@@ -78,11 +78,11 @@ def test_session_follows_the_policy_of_its_user(endpoint: Endpoint, bucket: str)
         return [session.outcome(request) for request in (*requests, listing)]
 
     assert outcomes() == ["200"] * 4
-    fs.policy_set(bucket, policy(allow("ListBucket", bucket)))
+    fs.admin.policies.set(bucket, policy(allow("ListBucket", bucket)))
     assert outcomes() == [DENIED, DENIED, DENIED, "200"]
-    fs.policy_set(bucket, policy(allow("GetObject", f"{bucket}/*")))
+    fs.admin.policies.set(bucket, policy(allow("GetObject", f"{bucket}/*")))
     assert outcomes() == [DENIED, "200", "200", DENIED]
-    fs.user_set(bucket, enabled=False)
+    fs.admin.users.set(bucket, enabled=False)
     assert outcomes()[1] == "403 InvalidAccessKeyId"
 
 
@@ -95,7 +95,7 @@ def test_lifetime(endpoint: Endpoint) -> None:
     assert lifetime_s(client) == 3600
     assert lifetime_s(client, DurationSeconds=900) == 900
     assert lifetime_s(client, DurationSeconds=10**8) == limits.TEMPORARY_KEY_S_MAX
-    secret = endpoint.fs.token_create("expiring-catalog", ["reader:/"], s3=True, expires_s=1000)
+    secret = endpoint.fs.admin.tokens.create("expiring-catalog", ["reader:/"], s3=True, expires_s=1000)
     assert lifetime_s(sts(endpoint, "expiring-catalog", secret)) == 1000
 
 

@@ -46,13 +46,13 @@ def new_key(endpoint: Endpoint, name: str, kind: str, bucket: str) -> Key:
     """Return a key that can read and write only ``bucket``."""
     fs = endpoint.fs
     if kind == "actions":
-        fs.token_create(name, [f"get,put,list:/{bucket}"], s3=True, token=SECRET)
+        fs.admin.tokens.create(name, [f"get,put,list:/{bucket}"], s3=True, token=SECRET)
         return Key(endpoint.url, name, SECRET)
-    fs.policy_set(name, policy(allow("GetObject PutObject ListBucket", f"{bucket} {bucket}/*")))
-    fs.user_set(name, secret=SECRET, policies=[name])
+    fs.admin.policies.set(name, policy(allow("GetObject PutObject ListBucket", f"{bucket} {bucket}/*")))
+    fs.admin.users.set(name, secret=SECRET, policies=[name])
     user = Key(endpoint.url, name, SECRET)
     if kind == "service-account":
-        fs.service_account_create(f"{name}-app", SECRET, parent=name)
+        fs.admin.service_accounts.create(f"{name}-app", SECRET, parent=name)
         return Key(endpoint.url, f"{name}-app", SECRET)
     return user.assume_role() if kind == "temporary" else user
 
@@ -84,7 +84,7 @@ def test_every_denied_operation_has_one_record_that_names_the_key(
 def test_gateway_does_not_repeat_the_records_of_nodes(
     endpoint: Endpoint, bucket: str, take_records: TakeRecords
 ) -> None:
-    key = Key(endpoint.url, "audit-role", endpoint.fs.token_create("audit-role", ["reader:/elsewhere"], s3=True))
+    key = Key(endpoint.url, "audit-role", endpoint.fs.admin.tokens.create("audit-role", ["reader:/elsewhere"], s3=True))
     for method in ("GET", "HEAD", "PUT", "DELETE") * 2:
         assert key.outcome(Request(method, f"/{bucket}/a")) == DENIED
         assert [(one["caller"], one["route"]) for one in take_records()] == [(key.id, "files")]
@@ -115,7 +115,7 @@ def test_record_names_the_operation_and_the_denied_path(
 def test_bulk_deletion_has_a_record_for_each_denied_key(
     endpoint: Endpoint, bucket: str, take_records: TakeRecords
 ) -> None:
-    endpoint.fs.token_create("audit-bulk", [f"delete:/{bucket}/mine"], s3=True, token=SECRET)
+    endpoint.fs.admin.tokens.create("audit-bulk", [f"delete:/{bucket}/mine"], s3=True, token=SECRET)
     keys = ["mine/a", "theirs/a", "theirs/b"]
     for key in keys:
         endpoint.fs.write(f"/{bucket}/{key}", b"x", parents=True)
@@ -148,7 +148,7 @@ def test_failed_authentication_names_the_key_unless_it_may_be_a_secret(
         url = re.sub(r"(X-Amz-Date=|%2F)20[0-9]{2}", r"\g<1>2020", url)  # signed long ago
         assert record_of(urllib3.request("GET", url).status) == (user.id, "AccessDenied")
     assert record_of(Key(endpoint.url, SECRET, user.id).send(read).status) == (None, "InvalidAccessKeyId")
-    endpoint.fs.user_set(user.id, enabled=False)
+    endpoint.fs.admin.users.set(user.id, enabled=False)
     assert record_of(wrong.send(read).status) == (user.id, "InvalidAccessKeyId")
 
 
@@ -183,7 +183,7 @@ def test_probes_for_public_access_are_no_denials(
     s3.get_object_acl(Bucket=bucket, Key="a")
     assert take_records() == []
 
-    token = endpoint.fs.token_create("audit-prober", ["admin:/elsewhere"])
+    token = endpoint.fs.admin.tokens.create("audit-prober", ["admin:/elsewhere"])
     url = f"{endpoint.fs.options.endpoints[0]}/v1/files/{bucket}/a?public=true"
     for headers in ({}, {"Authorization": f"Bearer {token}"}):  # only a gateway's probes are exempt
         assert urllib3.request("GET", url, headers={"Raftfs-Probe": "true", **headers}).status in (401, 403)
@@ -193,10 +193,10 @@ def test_probes_for_public_access_are_no_denials(
 def test_changes_of_permissions_name_them(endpoint: Endpoint, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, logger="raftfs.audit")
     fs = endpoint.fs
-    fs.user_set("audit-promoted", secret=SECRET, policies=["readonly"])
-    fs.policy_attach("audit-promoted", ["consoleAdmin"])
-    fs.policy_detach("audit-promoted", ["readonly"])
-    fs.token_create("audit-granted", ["admin:/team"])
+    fs.admin.users.set("audit-promoted", secret=SECRET, policies=["readonly"])
+    fs.admin.users.attach("audit-promoted", ["consoleAdmin"])
+    fs.admin.users.detach("audit-promoted", ["readonly"])
+    fs.admin.tokens.create("audit-granted", ["admin:/team"])
     expected = ('policies=["readonly"]', 'attach=["consoleAdmin"]', 'detach=["readonly"]', 'grants=["admin:/team"]')
     lines = [record.getMessage() for record in caplog.records if record.name == "raftfs.audit"]
     for field, line in zip(expected, lines, strict=True):
@@ -207,7 +207,7 @@ def test_changes_of_permissions_name_them(endpoint: Endpoint, caplog: pytest.Log
 def test_gateway_logs_the_denials_of_nodes_without_access_control() -> None:
     with LocalCluster(nodes=1, s3=True) as cluster, cluster.client() as fs:
         fs.write("/theirs/a", b"x", parents=True)
-        fs.token_create("narrow", ["get,put,delete:/mine"], s3=True, token=SECRET)
+        fs.admin.tokens.create("narrow", ["get,put,delete:/mine"], s3=True, token=SECRET)
         key = Key(cluster.s3_environment["AWS_ENDPOINT_URL"], "narrow", SECRET)
         deletion = Request("POST", "/theirs?delete", "<Delete><Object><Key>a</Key></Object></Delete>")
         requests = [deletion, Request("GET", "/theirs/a"), Request("PUT", "/theirs/a", "x")] * 2

@@ -21,7 +21,7 @@ from tests.interfaces.s3.operations.test_objects import error_code
 @contextmanager
 def second_gateway(endpoint: Endpoint, token_name: str) -> Iterator[Any]:
     """Yield a client of a gateway with its own cache and its own token."""
-    token = endpoint.fs.token_create(token_name, ["admin:/"])
+    token = endpoint.fs.admin.tokens.create(token_name, ["admin:/"])
     server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options(endpoint.fs.options.endpoints, token=token)))
     thread = EventLoopThread()
     thread.run(server.__aenter__())
@@ -40,7 +40,7 @@ def test_unreadable_settings_fail_the_requests_that_depend_on_them(s3: Any, buck
     before = list_history(s3, bucket)
     with second_gateway(endpoint, bucket) as other:
         other.list_buckets()  # caches the client's key, but not the bucket's settings
-        endpoint.fs.token_revoke(bucket)
+        endpoint.fs.admin.tokens.revoke(bucket)
         null = {"Key": "k", "VersionId": "null"}
         assert error_code(other.delete_object, Bucket=bucket, **null) == "ServiceUnavailable"
         assert error_code(other.delete_objects, Bucket=bucket, Delete={"Objects": [null]}) == "ServiceUnavailable"
@@ -95,7 +95,9 @@ def test_the_next_request_to_another_gateway_reflects_a_change(s3: Any, bucket: 
         assert other.put_object(**key)["VersionId"] == endpoint.fs.stat(f"/{bucket}/k").version_id
         warm_up()
         assert other.put_object(**key)["VersionId"] == endpoint.fs.stat(f"/{bucket}/k").version_id
-        assert other.delete_object(**key)["VersionId"] == endpoint.fs.history(f"/{bucket}/k").removals[0].version_id
+        assert (
+            other.delete_object(**key)["VersionId"] == endpoint.fs.history.list(f"/{bucket}/k").removals[0].version_id
+        )
 
         set_versioning(s3, bucket, "Suspended")
         assert "VersionId" not in other.put_object(**key)
@@ -116,7 +118,7 @@ def test_the_next_request_to_another_gateway_reflects_a_change(s3: Any, bucket: 
 
 def test_confirmed_default_origins_need_no_further_request(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     s3.put_object(Bucket=bucket, Key="k")
-    endpoint.fs.set_cluster_cors(["https://a"])
+    endpoint.fs.admin.cluster.set_cors(["https://a"])
     try:
         with second_gateway(endpoint, bucket) as other:
 
@@ -128,10 +130,10 @@ def test_confirmed_default_origins_need_no_further_request(s3: Any, bucket: str,
                 "before-send.s3", lambda request, **_: request.headers.update(Origin="https://a")
             )
             assert allowed_origin() == "https://a"
-            endpoint.fs.token_revoke(bucket)  # from now on, reading the origins fails
+            endpoint.fs.admin.tokens.revoke(bucket)  # from now on, reading the origins fails
             assert allowed_origin() == "https://a"
     finally:
-        endpoint.fs.set_cluster_cors([])
+        endpoint.fs.admin.cluster.set_cors([])
 
 
 def test_confirmed_settings_need_no_further_request(s3: Any, bucket: str, endpoint: Endpoint) -> None:
@@ -139,7 +141,7 @@ def test_confirmed_settings_need_no_further_request(s3: Any, bucket: str, endpoi
     with second_gateway(endpoint, bucket) as other:
         for _ in range(3):
             put(other, bucket, "warm")
-        endpoint.fs.token_revoke(bucket)  # from now on, reading the settings fails
+        endpoint.fs.admin.tokens.revoke(bucket)  # from now on, reading the settings fails
         (version,) = put(other, bucket, "one")
         assert other.get_object(Bucket=bucket, Key="k")["VersionId"] == version
         assert error_code(other.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"

@@ -95,7 +95,7 @@ class GatewayPair(NamedTuple):
 
 @pytest.fixture(scope="module")
 def ways(endpoint: Endpoint) -> Iterator[GatewayPair]:
-    token = endpoint.fs.token_create("gateways", ["admin:/"])
+    token = endpoint.fs.admin.tokens.create("gateways", ["admin:/"])
     thread, options = EventLoopThread(), Options(endpoint.fs.options.endpoints, token=token)
     config = S3Config("127.0.0.1:0")
     fast, slow = CountingServer(config, AccessKeyCache(options)), S3Server(config, AccessKeyCache(options))
@@ -107,7 +107,7 @@ def ways(endpoint: Endpoint) -> Iterator[GatewayPair]:
     for server in (fast, slow):
         thread.run(server.__aexit__(None, None, None))
     thread.stop()
-    endpoint.fs.token_revoke("gateways")
+    endpoint.fs.admin.tokens.revoke("gateways")
 
 
 def exchange(url: str, data: bytes) -> bytes:
@@ -331,7 +331,7 @@ def test_delete_lists_the_directory_only_after_its_last_key(ways: GatewayPair, s
 
 def test_delete_reveals_nothing_about_an_unreadable_directory(endpoint: Endpoint, bucket: str) -> None:
     endpoint.fs.write(f"/{bucket}/own", b"")
-    token = endpoint.fs.token_create(f"writer-of-{bucket}", [f"writer:/{bucket}/own"])
+    token = endpoint.fs.admin.tokens.create(f"writer-of-{bucket}", [f"writer:/{bucket}/own"])
     url = f"{endpoint.fs.options.endpoints[0]}/v1/files/{bucket}/own"
     request = urllib.request.Request(url, method="DELETE", headers={"Authorization": f"Bearer {token}"})
     with urllib.request.urlopen(request) as response:
@@ -340,12 +340,12 @@ def test_delete_reveals_nothing_about_an_unreadable_directory(endpoint: Endpoint
 
 def test_fast_path_enforces_permissions_and_revocation(ways: GatewayPair, filled: str) -> None:
     fs, name = ways.endpoint.fs, f"reader-of-{filled}"
-    secret = fs.token_create(name, [f"reader:/{filled}/a"], s3=True)
+    secret = fs.admin.tokens.create(name, [f"reader:/{filled}/a"], s3=True)
     for url in (False, True):
         get = partial(signed, ways.endpoint, key=name, secret=secret, url=url)
         ways.via_fast_path(partial(get, f"/{filled}/a/described"))
         assert b"<Code>AccessDenied</Code>" in same_response(ways, get(f"/{filled}/plain"))
-    fs.token_revoke(name)
+    fs.admin.tokens.revoke(name)
     for url in (False, True):
         get = partial(signed, ways.endpoint, key=name, secret=secret, url=url)
         assert b"<Code>InvalidAccessKeyId</Code>" in exchange(ways.fast.url, get(f"/{filled}/a/described"))

@@ -97,7 +97,7 @@ def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tupl
 
 def test_fast_paths_drop_no_object_lock(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
     fs, target = ways.endpoint.fs, f"/{bucket}/k"
-    fs.set_object_lock_config(f"/{bucket}", "governance", days=1)
+    fs.admin.retention.enable(f"/{bucket}", "governance", days=1)
     for headers, expected in (({}, b"mode: GOVERNANCE"), ({"x_amz_object_lock_legal_hold": "ON"}, b"legal-hold: ON")):
         assert exchange(ways.fast.url, write(key, target, **headers)).startswith(b"HTTP/1.1 200 ")
         for method in ("GET", "HEAD"):
@@ -192,10 +192,10 @@ def test_private_put_revokes_public_access(ways: GatewayPair, key: tuple[str, st
     at, fs = f"/{bucket}/d/other", ways.endpoint.fs
     put = write(key, at, b"secret", x_amz_acl="private")
     ways.via_fast_path(partial(bytes, put))
-    fs.share(at, public=True)
+    fs.shares.create(at, public=True)
     assert exchange(ways.fast.url, put).startswith(b"HTTP/1.1 200 ")
     assert exchange(ways.fast.url, f"GET {at} HTTP/1.1\r\nHost: {HOST}\r\n\r\n".encode()).startswith(b"HTTP/1.1 403 ")
-    fs.share(f"/{bucket}", public=True)
+    fs.shares.create(f"/{bucket}", public=True)
     assert b"AccessControlListNotSupported" in exchange(ways.fast.url, write(key, at, x_amz_acl="private"))
     assert fs.read(at) == b"secret"
 
@@ -208,7 +208,7 @@ def test_public_put_takes_the_fast_path(ways: GatewayPair, key: tuple[str, str],
     in_new_directory = write(key, f"/{bucket}/new/k", x_amz_acl="public-read")
     assert exchange(ways.fast.url, in_new_directory).startswith(b"HTTP/1.1 200 ")
     assert fs.stat(f"/{bucket}/new/k").public
-    fs.set_bucket(bucket, ownership="BucketOwnerEnforced")
+    fs.buckets.set(bucket, ownership="BucketOwnerEnforced")
     assert b"AccessControlListNotSupported" in exchange(ways.fast.url, put)
 
 

@@ -127,8 +127,8 @@ def run_site(nodes: int, **options: Any) -> Iterator[Site]:
         gateway(cluster, None) as plain,
         gateway(cluster, cluster.data_dir("n1")) as beside,
     ):
-        wait_until("the newest format", lambda: fs.cluster_status().format == FORMAT_VERSION)
-        endpoint = Endpoint(plain, fs, "everything", fs.token_create("everything", ["admin:/"], s3=True))
+        wait_until("the newest format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
+        endpoint = Endpoint(plain, fs, "everything", fs.admin.tokens.create("everything", ["admin:/"], s3=True))
         fs.mkdir("/bucket")
         fs.write("/bucket/small", b"small")
         yield Site(cluster, endpoint, beside)
@@ -205,19 +205,19 @@ def test_locked_object_reports_its_lock(site: Site) -> None:
 
 def test_permissions_and_revocation_apply_to_the_next_read(site: Site) -> None:
     fs = site.plain.fs
-    key = {"key": "limited", "secret": fs.token_create("limited", ["reader:/bucket/small"], s3=True)}
+    key = {"key": "limited", "secret": fs.admin.tokens.create("limited", ["reader:/bucket/small"], s3=True)}
     assert site.locally("/bucket/small", **key).endswith(b"small")
     for method in ("GET", "HEAD"):
         assert site.request("/bucket/packed", method=method, **key).startswith(b"HTTP/1.1 403")
     assert re.search(r'caller="limited".*status=403', site.cluster.log_tail("n1", 200))
-    fs.token_revoke("limited")
+    fs.admin.tokens.revoke("limited")
     assert site.request("/bucket/small", **key).startswith(b"HTTP/1.1 403")
 
 
 def test_key_with_a_rate_limit_is_counted_by_the_node(site: Site) -> None:
     key = {
         "key": "metered",
-        "secret": site.plain.fs.token_create("metered", ["reader:/"], s3=True, requests_per_s=9999),
+        "secret": site.plain.fs.admin.tokens.create("metered", ["reader:/"], s3=True, requests_per_s=9999),
     }
     site.repeat_until("key", partial(site.get, "/bucket/small", **key))
     before = site.node_reads()
@@ -269,13 +269,13 @@ def test_download_outlasts_the_history_of_its_file(site: Site) -> None:
         garbage = random.Random(4).randbytes(100_000)
         fs.write("/bucket/replaced", garbage)
         fs.write("/bucket/replaced", b"new")
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         chunk = chunk_path(site.cluster.data_dir("n1") / "chunks", hash_chunk(garbage))
         wait_until("a later version's chunk to be deleted", lambda: not chunk.exists())
         with pytest.raises(Pruned):
             fs.read("/bucket/replaced", revision=StoreRevision(earlier))
         assert body + receive(connection, len(data) - len(body)) == data
-    fs.cluster_configure({"history_age_s": None})
+    fs.admin.cluster.set_settings({"history_age_s": None})
 
 
 def test_only_long_reads_are_local_without_concurrency(site: Site) -> None:

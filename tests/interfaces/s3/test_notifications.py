@@ -192,7 +192,7 @@ def test_changes_through_any_interface_are_notified_per_object(
         fs.rename(f"{top}/d", f"{top}/e")
         fs.copy(f"{top}/e", f"{top}/f")
         fs.remove(f"{top}/e", recursive=True)
-        fs.undelete(f"{top}/e")
+        fs.trash.restore(f"{top}/e")
         steps = (DELETE, "d"), (PUT, "e"), (PUT, "f"), (DELETE, "e"), (PUT, "e")
         assert receiver.next_events(10) == [(kind, f"{name}/{key}") for kind, name in steps for key in ("x", "x-y/")]
         fs.write(f"{top}-outside/x/new", b"", parents=True)
@@ -279,7 +279,7 @@ def test_another_gateway_resumes_delivery_after_a_kill(
         process.kill()
         process.wait()
         receiver.rejected_key = ""
-        fs.lease_release(lease)  # instead of waiting for it to expire
+        fs.leases.release(lease)  # instead of waiting for it to expire
         while (event := receiver.next_events(1, "id")[0])[1] != "e/c":
             assert event in (a, b)
             again = event
@@ -329,12 +329,14 @@ def test_nothing_is_delivered_while_the_position_cannot_be_saved(
     position = f"{STATE_DIRECTORY}/{name}.json"
     fs.write(position, json.dumps(json.loads(fs.read(position)) | {"cluster": cluster}).encode())
     fs.write(f"/{bucket}/mirrored", b"")
-    token = fs.token_create(name, ["reader:/", f"writer:{STATE_DIRECTORY}/{name}"])  # can take the lease, but not write
+    token = fs.admin.tokens.create(
+        name, ["reader:/", f"writer:{STATE_DIRECTORY}/{name}"]
+    )  # can take the lease, but not write
     with notifying_gateway(endpoint, secret, urls, token):
         wait_for(lambda: "until its delivery position can be saved" in caplog.text)
         revision = fs.write(f"/{bucket}/mirrored", b"").revision
-        fs.token_revoke(name)
-        fs.token_create(name, ["admin:/"], token=token)
+        fs.admin.tokens.revoke(name)
+        fs.admin.tokens.create(name, ["admin:/"], token=token)
         wait_for(lambda: fs.stat(position).revision > revision)
         fs.write(f"/{bucket}/own", b"")
         assert receiver.next_events(1) == [(PUT, "own")]

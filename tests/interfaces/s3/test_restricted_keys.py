@@ -51,7 +51,7 @@ def root(endpoint: Endpoint) -> Key:
 
 def new_key(endpoint: Endpoint, *grants: str, **options: Any) -> Key:
     name = f"restricted-{next(_numbers)}"
-    return Key(endpoint.url, name, endpoint.fs.token_create(name, grants, s3=True, **options))
+    return Key(endpoint.url, name, endpoint.fs.admin.tokens.create(name, grants, s3=True, **options))
 
 
 def test_each_operation_needs_exactly_its_actions(endpoint: Endpoint, root: Key) -> None:
@@ -77,8 +77,8 @@ def test_each_operation_needs_exactly_its_actions(endpoint: Endpoint, root: Key)
         for missing in {"admin": ["admin"], "writer": ["lock"]}.get(needs, needed):
             key = key_with(set(permissions.ACTIONS) - {missing} - SUBSTITUTES.get(missing, set()))
             request = prepare()
-            before = endpoint.fs.bookmark().revision
-            if (outcome := key.outcome(request)) != DENIED or endpoint.fs.bookmark().revision != before:
+            before = endpoint.fs.history.bookmark().revision
+            if (outcome := key.outcome(request)) != DENIED or endpoint.fs.history.bookmark().revision != before:
                 wrong.append(f"{name} without {missing}: {outcome}")
     assert not wrong, "\n".join(wrong)
     operations = {name.partition(",")[0] for name in requests}
@@ -178,7 +178,7 @@ def test_lookups_with_the_token_of_the_gateway_count_against_the_rate_limit(endp
 def test_revoked_key_gets_no_lookups(endpoint: Endpoint, bucket: str) -> None:
     key = new_key(endpoint, f"get-versioning:/{bucket}")
     key.must("GET", f"/{bucket}?versioning")
-    endpoint.fs.token_revoke(key.id)
+    endpoint.fs.admin.tokens.revoke(key.id)
     assert key.outcome(Request("GET", f"/{bucket}?versioning")) == "403 InvalidAccessKeyId"
 
 
@@ -190,7 +190,7 @@ def test_listening_needs_its_action(endpoint: Endpoint, bucket: str) -> None:
 
 def test_key_reads_a_public_object_that_it_may_only_write(endpoint: Endpoint, bucket: str) -> None:
     endpoint.fs.write(f"/{bucket}/a", b"data")
-    endpoint.fs.share(f"/{bucket}", public=True, listing=False)
+    endpoint.fs.shares.create(f"/{bucket}", public=True, listing=False)
     key = new_key(endpoint, f"put:/{bucket}/a")
     assert [key.outcome(Request("GET", f"/{bucket}/a")) for _ in range(5)] == ["200"] * 5  # also on the fast path
 

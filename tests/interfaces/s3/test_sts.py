@@ -42,7 +42,7 @@ def gateway(tmp_path_factory: pytest.TempPathFactory, issuers: tuple[Issuer, Iss
     with contextmanager(run_endpoint)(
         tmp_path_factory, providers=[issuers[0].provider(), issuers[1].provider("broken")]
     ) as found:
-        found.fs.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
+        found.fs.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
         found.fs.mkdir("/team")
         yield found
 
@@ -76,7 +76,7 @@ def error_of(call: Any, *args: Any, **parameters: Any) -> tuple[str, str]:
 
 
 def test_key_has_the_permissions_of_its_binding_until_that_is_deleted(gateway: Endpoint, issuer: Issuer) -> None:
-    gateway.fs.binding_set("job", "company", "sub", "repo:a/b", ["writer:/builds"])
+    gateway.fs.admin.bindings.create("job", "company", "sub", "repo:a/b", ["writer:/builds"])
     before = datetime.now(UTC)
     response = assume(gateway, issuer.jwt(sub="repo:a/b", groups=None), DurationSeconds=900)
     assert (response["SubjectFromWebIdentityToken"], response["Provider"]) == ("repo:a/b", "company")
@@ -88,7 +88,7 @@ def test_key_has_the_permissions_of_its_binding_until_that_is_deleted(gateway: E
         s3.put_object(Bucket="builds", Key="log", Body=b"ok")
         assert s3.get_object(Bucket="builds", Key="log")["Body"].read() == b"ok"
     assert error_of(s3.put_object, Bucket="team", Key="f")[0] == "AccessDenied"
-    gateway.fs.binding_delete("job")
+    gateway.fs.admin.bindings.delete("job")
     for call in (s3.get_object, s3.put_object):
         assert error_of(call, Bucket="builds", Key="log")[0] == "InvalidAccessKeyId"
 
@@ -172,7 +172,7 @@ def test_boto3_exchanges_a_real_provider_s_token_by_itself(
     with run_provider(tmp_path) as provider:
         config = {"name": "company", "issuer": provider.issuer, "audiences": [CLIENT_ID]}
         with contextmanager(run_endpoint)(tmp_path_factory, providers=[config]) as gateway:
-            gateway.fs.binding_set("job", "company", "sub", "editor", ["writer:/team"])
+            gateway.fs.admin.bindings.create("job", "company", "sub", "editor", ["writer:/team"])
             (tmp_path / "jwt").write_text(provider.id_token("editor") + "\n")
             for name in [name for name in os.environ if name.startswith("AWS_")]:
                 monkeypatch.delenv(name)
@@ -188,5 +188,5 @@ def test_boto3_exchanges_a_real_provider_s_token_by_itself(
             s3 = session.client("s3")
             s3.create_bucket(Bucket="team")
             s3.put_object(Bucket="team", Key="f", Body=b"x")
-            author = gateway.fs.history("/team/f").versions[0].author
+            author = gateway.fs.history.list("/team/f").versions[0].author
             assert (author.provider, author.subject) == ("company", "editor")

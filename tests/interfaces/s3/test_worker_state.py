@@ -119,11 +119,11 @@ def test_public_access_and_cors(gateway: TwoWorkers, endpoint: Endpoint, s3: Any
     def allowed_origins() -> set[str | None]:
         return {browser.request("GET", url).headers.get("Access-Control-Allow-Origin") for browser in browsers}
 
-    endpoint.fs.set_cluster_cors(["https://a"])
+    endpoint.fs.admin.cluster.set_cors(["https://a"])
     try:
         assert allowed_origins() == {"https://a"}
     finally:
-        endpoint.fs.set_cluster_cors([])
+        endpoint.fs.admin.cluster.set_cors([])
     assert allowed_origins() == {None}
     s3.put_bucket_cors(
         Bucket=bucket, CORSConfiguration={"CORSRules": [{"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}]}
@@ -135,7 +135,7 @@ def test_public_access_and_cors(gateway: TwoWorkers, endpoint: Endpoint, s3: Any
 
 def test_sessions_and_revocation(gateway: TwoWorkers, endpoint: Endpoint, bucket: str) -> None:
     through_workers = endpoint._replace(url=gateway.url)
-    credentials = bucket, endpoint.fs.token_create(bucket, [f"writer:/{bucket}"], s3=True)
+    credentials = bucket, endpoint.fs.admin.tokens.create(bucket, [f"writer:/{bucket}"], s3=True)
     response = assume(sts(through_workers, *credentials))
 
     def connect() -> Any:
@@ -144,7 +144,7 @@ def test_sessions_and_revocation(gateway: TwoWorkers, endpoint: Endpoint, bucket
         return session
 
     users = [*gateway.on_each(connect), *clients(gateway, endpoint, bucket, *credentials)]
-    endpoint.fs.token_revoke(bucket)
+    endpoint.fs.admin.tokens.revoke(bucket)
     assert {error_code(user.get_object, Bucket=bucket, Key="k") for user in users} == {"InvalidAccessKeyId"}
 
 

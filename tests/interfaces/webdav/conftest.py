@@ -116,7 +116,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DavCluster]:
             stack.callback(lambda server=server: thread.run(server.__aexit__(None, None, None)))
             urls.append(server.url)
         fs = stack.enter_context(Client(node.url, token=root))
-        fs.cluster_wait()
+        fs.admin.cluster.wait()
         yield DavCluster(fs, root, (urls[0], urls[1]))
 
 

@@ -42,7 +42,7 @@ def test_token_permissions_limit_what_a_client_can_read_and_write(cluster: DavCl
     fs, name = cluster.fs, folder[1:]
     fs.write(f"{folder}/in/a", b"1", parents=True)
     fs.write(f"{folder}/out/b", b"2", parents=True)
-    drive = DavClient(cluster.urls[0], fs.token_create(name, [f"writer:{folder}/in", f"reader:{folder}/read"]))
+    drive = DavClient(cluster.urls[0], fs.admin.tokens.create(name, [f"writer:{folder}/in", f"reader:{folder}/read"]))
     assert drive("PUT", f"{folder}/in/a", "3").status == 204
     rejected = [
         drive("PUT", f"{folder}/out/b", "x"), drive("GET", f"{folder}/out/b"), drive("PROPFIND", f"{folder}/out"),
@@ -59,7 +59,7 @@ def test_token_permissions_limit_what_a_client_can_read_and_write(cluster: DavCl
     assert list(drive("PROPFIND", "/", quota_query, Depth="0").properties()["/"]) == ["{DAV:}quota-available-bytes"]
     DavClient(cluster.urls[0], cluster.token).lock(f"{folder}/out/b")
     assert b"out" not in drive("DELETE", folder).body, "nor what is locked beside it"
-    fs.token_revoke(name)
+    fs.admin.tokens.revoke(name)
     assert drive("GET", f"{folder}/in/a").status == 401
 
 
@@ -69,7 +69,7 @@ def test_concurrent_callers_each_get_their_own_permissions(cluster: DavCluster, 
     drives = []
     for number in range(4):
         fs.write(f"{folder}/{number}/f", b"%d" % number, parents=True)
-        password = fs.token_create(f"{folder[1:]}-{number}", [f"writer:{folder}/{number}"])
+        password = fs.admin.tokens.create(f"{folder[1:]}-{number}", [f"writer:{folder}/{number}"])
         drives.append(DavClient(cluster.urls[0], password))
 
     def is_enforced(iteration: int) -> bool:
@@ -84,7 +84,7 @@ def test_concurrent_callers_each_get_their_own_permissions(cluster: DavCluster, 
 def test_lock_applies_to_a_caller_who_may_not_see_it(cluster: DavCluster, folder: str, drive: DavClient) -> None:
     drive("MKCOL", f"{folder}/d")
     drive.lock(folder)
-    less = DavClient(cluster.urls[1], cluster.fs.token_create(f"less-{folder[1:]}", [f"writer:{folder}/d"]))
+    less = DavClient(cluster.urls[1], cluster.fs.admin.tokens.create(f"less-{folder[1:]}", [f"writer:{folder}/d"]))
     assert less("PUT", f"{folder}/d/f", "x").status == 423
 
 

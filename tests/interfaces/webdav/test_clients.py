@@ -145,7 +145,7 @@ def test_davfs2_mount_can_copy_move_and_remove_files(server: DavServers, source:
         run_shell("umount drive", tmp_path)  # this flushes pending uploads
     with server.cluster.client() as fs:
         assert fs.read("/davfs/y/large") == LARGE
-        assert not [lease for lease in fs.lease_list() if lease.name.startswith("/davfs")]
+        assert not [lease for lease in fs.leases.list() if lease.name.startswith("/davfs")]
 
 
 def test_large_file_is_streamed_in_bounded_memory(server: DavServers, tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
+from tests.interfaces.webdav.conftest import LOCK, DavClient, DavCluster
 from tests.support import range_checks
 from tests.support.range_checks import DIGITS, Get, alternating, fetch
-from tests.interfaces.webdav.conftest import LOCK, DavClient, DavCluster
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ def test_condition_on_the_destination_is_checked_with_the_copy(
             seen = fs.stat(target).revision
             if drive("COPY", f"{folder}/source", Destination=target, If=f'<{target}> (["r{seen}"])').status == 204:
                 replaced[str(number)] = seen
-    versions = fs.history(target, limit=1000).versions
+    versions = fs.history.list(target, limit=1000).versions
     for newer, older in itertools.pairwise(versions):
         if "copy" in newer.metadata:
             assert older.revision == replaced[newer.metadata["copy"]]

@@ -9,8 +9,8 @@ from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from tests.support.failing_proxy import failing_proxy
 from tests.interfaces.webdav.conftest import DavClient, DavCluster
+from tests.support.failing_proxy import failing_proxy
 
 
 @contextmanager
@@ -30,13 +30,13 @@ def test_revoked_gateway_token_does_not_hide_the_lock_of_a_parent(
 ) -> None:
     fs = cluster.fs
     fs.mkdir(f"{folder}/team")
-    own_token = fs.token_create("revoked-gateway", ["reader:/"])
-    team_token = fs.token_create("below-the-lock", [f"writer:{folder}/team"])
+    own_token = fs.admin.tokens.create("revoked-gateway", ["reader:/"])
+    team_token = fs.admin.tokens.create("below-the-lock", [f"writer:{folder}/team"])
     lock = drive.lock(folder)
     with run_gateway(Options(fs.options.endpoints, token=own_token)) as url:
         team = DavClient(url, team_token)
         assert team("PUT", f"{folder}/team/a", "data").status == 423
-        fs.token_revoke("revoked-gateway")
+        fs.admin.tokens.revoke("revoked-gateway")
         response = team("PUT", f"{folder}/team/a", "data")
         assert response.status == 503
         assert b"check its token" in response.body

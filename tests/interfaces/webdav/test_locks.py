@@ -41,7 +41,7 @@ def test_exclusive_lock_applies_on_all_servers(
 def test_lock_token_cannot_be_used_by_another_user(
     drive: DavClient, folder: str, cluster: DavCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    path, password = f"{folder}/f", cluster.fs.token_create(f"colleague{folder[1:]}", ["writer:/"])
+    path, password = f"{folder}/f", cluster.fs.admin.tokens.create(f"colleague{folder[1:]}", ["writer:/"])
     token, colleague = drive.lock(path), DavClient(drive.url, password)
     assert token.encode() in colleague("PROPFIND", path, Depth="0").body, "it is no secret"
     assert colleague("PUT", path, "x", If=f"(<{token}>)").status == 423
@@ -71,12 +71,12 @@ def test_lock_is_a_lease_that_can_be_released_or_expire(drive: DavClient, folder
     path = f"{folder}/f"
     with cluster.fs.lease(path, ttl_s=60):
         drive.lock(path)  # an unrelated lease with the file's name does not block the lock
-    (lease,) = (one for one in cluster.fs.lease_list() if one.name.startswith(path))
+    (lease,) = (one for one in cluster.fs.leases.list() if one.name.startswith(path))
     assert lease.name.startswith(f"{path}/webdav-lock-")
     with pytest.raises(LeaseHeld), cluster.fs.lease(lease.name, timeout=0):
         pass
     assert drive("PUT", path, "1").status == 423
-    cluster.fs.lease_release(lease.name)
+    cluster.fs.leases.release(lease.name)
     assert drive("PUT", path, "1").status == 204, "whoever may write there can end it"
     drive.lock(path, Timeout="Second-1")
     while drive("PUT", path, "1").status == 423:  # the lock expires
@@ -85,10 +85,10 @@ def test_lock_is_a_lease_that_can_be_released_or_expire(drive: DavClient, folder
 
 def test_lock_lease_with_malformed_owner_xml_is_escaped(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     name = f"{folder}/webdav-lock-{uuid.uuid4()}"
-    cluster.fs.lease_acquire(name, holder="exclusive 0 - </D:owner> & more", ttl_s=60)
+    cluster.fs.leases.acquire(name, holder="exclusive 0 - </D:owner> & more", ttl_s=60)
     (found,) = drive("PROPFIND", folder, Depth="0").properties().values()
     assert "</D:owner> & more" in found["{DAV:}lockdiscovery"]
-    cluster.fs.lease_release(name)
+    cluster.fs.leases.release(name)
 
 
 def test_lock_owner_is_returned_verbatim(drive: DavClient, folder: str) -> None:
@@ -121,7 +121,7 @@ def test_locking_a_nonexistent_path_creates_an_empty_file(
     assert other("PUT", f"{folder}/new.pdf", "x").status == 423
     assert drive("PUT", f"{folder}/new.pdf", "x", If=f"<{drive.url}{folder}/new.pdf> (<{token}>)").status == 204
     assert drive("LOCK", f"{folder}/no/f", LOCK.format(scope="exclusive")).status == 409
-    assert not [one for one in cluster.fs.lease_list() if one.name.startswith(f"{folder}/no")]
+    assert not [one for one in cluster.fs.leases.list() if one.name.startswith(f"{folder}/no")]
     for wrong in ("<x/>", LOCK.format(scope="other")):
         assert drive("LOCK", f"{folder}/f", wrong).status == 400
 

@@ -12,8 +12,8 @@ from raftfs.interfaces.webdav import properties, xml
 from raftfs.interfaces.webdav.conditions import IfHeader
 from raftfs.interfaces.webdav.errors import DavError
 from raftfs.interfaces.webdav.locks import ActiveDavLocks, DavLock
-from tests.support.seeds import choose_seed
 from tests.interfaces.webdav.conftest import DavClient, DavCluster
+from tests.support.seeds import choose_seed
 
 PROPFIND = '<propfind xmlns="DAV:"><prop>{}</prop></propfind>'
 

@@ -204,7 +204,7 @@ def test_quota_properties_report_free_space_and_exceeding_a_quota_yields_507(
     cluster.fs.write(f"{folder}/d/f", b"12345", parents=True)
     free = int(get_properties(drive, f"{folder}/d", names)[DAV + "quota-available-bytes"])
     assert free > 1_000_000, "as the disk has it"
-    cluster.fs.set_quota(folder, bytes_max=100)
+    cluster.fs.admin.quotas.set(folder, bytes_max=100)
     assert get_properties(drive, f"{folder}/d", names) == {
         DAV + "quota-available-bytes": "95",
         DAV + "quota-used-bytes": "5",

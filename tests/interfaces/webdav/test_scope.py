@@ -25,7 +25,7 @@ def test_responses_name_nothing_outside_the_scope(cluster: DavCluster, drive: Da
     shared = LOCK.format(scope="shared").replace(">me<", f">{SECRET}<")
     for path in (f"{folder}/other/{SECRET}", folder):
         drive.lock(path, shared)
-    scoped = DavClient(drive.url, cluster.fs.token_create(f"scoped{folder[7:]}", [f"writer:{folder}/mine"]))
+    scoped = DavClient(drive.url, cluster.fs.admin.tokens.create(f"scoped{folder[7:]}", [f"writer:{folder}/mine"]))
     assert scoped("PROPFIND", f"{folder}/mine", Depth="1").status == 207
     for path in ("/", folder, f"{folder}/other", f"{folder}/other/k", f"{folder}/mine", f"{folder}/mine/k"):
         for destination in (f"{folder}/mine/copy", f"{folder}/other"):
@@ -35,9 +35,9 @@ def test_responses_name_nothing_outside_the_scope(cluster: DavCluster, drive: Da
 
 def test_a_revoked_token_is_rejected_by_every_method(cluster: DavCluster, drive: DavClient, folder: str) -> None:
     name = f"revoked{folder[7:]}"
-    revoked = DavClient(drive.url, cluster.fs.token_create(name, ["writer:/"]))
+    revoked = DavClient(drive.url, cluster.fs.admin.tokens.create(name, ["writer:/"]))
     assert revoked("PUT", f"{folder}/k", "kept").status == 201
-    cluster.fs.token_revoke(name)
+    cluster.fs.admin.tokens.revoke(name)
     statuses = {
         method: response.status for method, response in call_every_method(revoked, f"{folder}/k", f"{folder}/copy")
     }

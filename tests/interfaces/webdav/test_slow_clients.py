@@ -8,8 +8,8 @@ from contextlib import ExitStack
 from urllib.parse import urljoin
 
 from raftfs import limits
-from tests.support.slow_http import start_request, wait_until_spilled
 from tests.interfaces.webdav.conftest import DavClient, DavCluster
+from tests.support.slow_http import start_request, wait_until_spilled
 
 DATA = random.Random(1).randbytes(limits.CHUNK_BYTES + 300_000)
 SENT_AT_ONCE = 300_000
@@ -18,7 +18,7 @@ SENT_AT_ONCE = 300_000
 def test_stalled_transfers_of_each_kind(cluster: DavCluster, drive: DavClient, folder: str) -> None:
     fs, node_url = cluster.fs, cluster.fs.options.endpoints[0]
     fs.write(f"{folder}/video", DATA)
-    link = urljoin(node_url, "/s/" + fs.share(f"{folder}/video").partition("/s/")[2])
+    link = urljoin(node_url, "/s/" + fs.shares.create(f"{folder}/video").partition("/s/")[2])
     tus = {"Authorization": f"Bearer {cluster.token}", "Tus-Resumable": "1.0.0"}
     with ExitStack() as stack:
         creation = {**tus, "Upload-Length": str(len(DATA))}

@@ -164,8 +164,8 @@ async def test_frames_are_authorized_limited_and_audited(tmp_path: Path, caplog:
     caplog.set_level(logging.INFO, "raftfs.audit")
     async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster, connected(cluster.urls[0]) as connection:
         async with AsyncClient(cluster.urls[0], token=ROOT) as fs:
-            writer = await fs.token_create("writer", grants=["writer:/mine"])
-            slow = await fs.token_create("slow", grants=["writer:/"], requests_per_s=1)
+            writer = await fs.admin.tokens.create("writer", grants=["writer:/mine"])
+            slow = await fs.admin.tokens.create("slow", grants=["writer:/"], requests_per_s=1)
             await fs.mkdir("/mine")
         keys = map(str, itertools.count())
 

@@ -14,7 +14,14 @@ from raftfs.errors import Unauthorized
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.server.dashboard.browser import Browser
-from tests.server.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_dialog_to_close
+from tests.server.dashboard.helpers import (
+    ROW,
+    axe_violations,
+    log_in,
+    run_action,
+    show_details,
+    wait_for_dialog_to_close,
+)
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.http_requests import send
 from tests.support.processes import background_process
@@ -109,9 +116,9 @@ def test_s3_key_is_created_with_its_secret_and_grants(browser: Browser, cluster:
     for dark, phone in ((True, True), (False, False)):
         browser.emulate(dark=dark, phone=phone)
         assert axe_violations(browser) == []
-    assert client.token_s3_secret("robot") == secret
+    assert client.admin.tokens.s3_secret("robot") == secret
     with connect(cluster.url, token=s3_token(secret)) as robot:
-        assert [(one.role, one.prefix) for one in robot.whoami().grants] == [("writer", "/bucket")]
+        assert [(one.role, one.prefix) for one in robot.auth.whoami().grants] == [("writer", "/bucket")]
 
 
 @pytest.mark.deep
@@ -149,10 +156,10 @@ def test_directory_is_shared_with_a_password_and_the_link_is_revoked(
 @pytest.mark.deep
 def test_a_public_share_without_listing_is_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/avatars")
-    client.share("/avatars", public=True, listing=False)
+    client.shares.create("/avatars", public=True, listing=False)
     log_in(browser, cluster, "shared")
     browser.find(".table tr", "anyone, without listing")
-    client.unshare("/avatars")
+    client.shares.delete("/avatars")
 
 
 @pytest.mark.deep
@@ -162,17 +169,17 @@ def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster
     browser.press("before <b>", Keys.ENTER)
     browser.find(".table tr", "before <b>")
     assert axe_violations(browser) == []
-    assert [one.name for one in client.snapshot_list()] == ["before <b>"]
+    assert [one.name for one in client.snapshots.list()] == ["before <b>"]
     browser.click('[aria-label="Delete before <b>"]')
     browser.click("dialog button", "Delete")
     browser.wait_gone(".table tr", "before")
-    assert not client.snapshot_list()
+    assert not client.snapshots.list()
 
 
 @pytest.mark.deep
 def test_locked_snapshot_has_no_delete_button(browser: Browser) -> None:
     with LocalCluster(1) as own, own.client() as client:  # the snapshot would stay in a shared cluster
-        client.snapshot_create("kept", expires_s=600, locked=True)
+        client.snapshots.create("kept", expires_s=600, locked=True)
         browser.open(f"{own.url}/#snapshots")
         browser.find('.table tr:not(:has([aria-label^="Delete"]))', "Manual, locked")
         browser.open("about:blank")
@@ -191,7 +198,7 @@ def test_directory_shows_its_size_and_quota(browser: Browser, cluster: LocalClus
     browser.press(Keys.TAB, "10", Keys.ENTER)
     browser.find("#panel .quota", "1 file of 10, 3 KiB")
     browser.wait_gone("dialog[open]")
-    assert client.quota("/site").files_max == 10
+    assert client.admin.quotas.show("/site").files_max == 10
 
 
 @pytest.mark.deep
@@ -199,7 +206,7 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
     odd = "/odd <b> #1%"
     client.write(f"{odd}/f", bytes(3 * 1024), parents=True)
     client.write("/team/inner/f", b"", parents=True)
-    client.set_quota("/team", files_max=1)
+    client.admin.quotas.set("/team", files_max=1)
     log_in(browser, cluster, "quotas")
     browser.find(".table tr", "1 of 1")
     browser.click("main button.main", "New")
@@ -217,12 +224,12 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
     browser.press(Keys.TAB, "10", Keys.ENTER)
     browser.find(".table td", "1 of 10")
     browser.wait_gone("dialog[open]")
-    assert (client.quota(odd).files_max, client.quota(odd).bytes_max) == (10, 1024 * 1024)
+    assert (client.admin.quotas.show(odd).files_max, client.admin.quotas.show(odd).bytes_max) == (10, 1024 * 1024)
     browser.click(f'[aria-label="Remove the quota for {odd}"]')
     browser.click("dialog button", "Remove")
     browser.wait_gone(".table tr", odd)
     wait_for_dialog_to_close(browser)
-    assert odd not in [one.path for one in client.quota_list()]
+    assert odd not in [one.path for one in client.admin.quotas.list()]
     browser.click(".table a", "/team")
     browser.find("#crumbs [aria-current]", "team")
 
@@ -234,8 +241,8 @@ def test_restricted_admin_can_edit_only_quotas_below_its_prefix(
     client.write("/bound/inner/f", b"", parents=True)
     client.write("/beside/f", b"", parents=True)
     for path in ("/bound", "/bound/inner", "/beside"):
-        client.set_quota(path, files_max=5)
-    token = client.token_create("bound", ["admin:/bound"])
+        client.admin.quotas.set(path, files_max=5)
+    token = client.admin.tokens.create("bound", ["admin:/bound"])
     log_in(browser, cluster, "quotas")
     browser.click("#logout")
     browser.find("#token").send_keys(token, Keys.ENTER)
@@ -253,7 +260,7 @@ def test_source_and_standby_both_show_the_replication_lag(
 ) -> None:
     client.write("/followed/large", bytes(9 * 1024**2), parents=True)
     with LocalCluster(1) as target, target.client() as other:
-        names = f"{client.cluster_status().cluster_id} → {other.cluster_status().cluster_id}"
+        names = f"{client.admin.cluster.status().cluster_id} → {other.admin.cluster.status().cluster_id}"
         words = ["follow", "--from", cluster.url, "--token", f"@{cluster.token}", "--to", target.url, "--rate", "1"]
         # SIGTERM at the end lets the replicator release its hold on the revision.
         with background_process([*raftfs_command(), *words, "/followed"], env=raftfs_environment()):

@@ -122,26 +122,26 @@ def test_bucket_settings_take_durations(browser: Browser, cluster: LocalCluster,
         browser.click("dialog button", "Save")
         browser.find("dialog [role=alert]", problem)
 
-    client.create_bucket("vault", versioning="Enabled")
-    client.set_history_policy("/vault", HistoryPolicy(age_s=90_061, versions=3))
-    client.set_object_lock_config("/vault", mode="governance", days=365)
-    client.set_bucket("vault", cors=[CorsRule(origins=["*"], methods=["GET"], max_age_s=1)])
+    client.buckets.create("vault", versioning="Enabled")
+    client.admin.history_policies.set("/vault", HistoryPolicy(age_s=90_061, versions=3))
+    client.admin.retention.enable("/vault", mode="governance", days=365)
+    client.buckets.set("vault", cors=[CorsRule(origins=["*"], methods=["GET"], max_age_s=1)])
 
     edit("History policy")
     fill(browser, "per file", "unlimited")
     submit(browser, "Save")
-    assert client.bucket("vault").history_policy == HistoryPolicy(age_s=90_061)
+    assert client.buckets.show("vault").history_policy == HistoryPolicy(age_s=90_061)
     edit("History policy")
     enter_invalid("Keep old versions", "90", "not a duration with a unit")
     enter_invalid("Keep old versions", "6m", "write 6min for minutes, or 6mo for months")
     fill(browser, "Keep old versions", "6mo")
     submit(browser, "Save")
-    assert client.bucket("vault").history_policy == HistoryPolicy(age_s=180 * amounts.DAY_S)
+    assert client.buckets.show("vault").history_policy == HistoryPolicy(age_s=180 * amounts.DAY_S)
 
     edit("CORS")
     fill(browser, "Cache preflight", "1h30m")
     submit(browser, "Save")
-    assert [rule.max_age_s for rule in client.bucket("vault").cors or ()] == [5400]
+    assert [rule.max_age_s for rule in client.buckets.show("vault").cors or ()] == [5400]
 
     for text, period in ((None, (365, None)), ("7 years", (None, 7)), (None, (None, 7)), ("1y6mo", (545, None))):
         edit("Object lock")
@@ -149,7 +149,7 @@ def test_bucket_settings_take_durations(browser: Browser, cluster: LocalCluster,
             enter_invalid("Period", "36h", "not a number of days or years")
             fill(browser, "Period", text)
         submit(browser, "Save")
-        assert [(one.days, one.years) for one in client.object_lock_configs()] == [period]
+        assert [(one.days, one.years) for one in client.admin.retention.show_all()] == [period]
 
 
 @pytest.mark.deep

@@ -34,7 +34,7 @@ return Object.fromEntries([...document.querySelectorAll('.object-details dt')]
 @pytest.fixture(scope="module")
 def cluster(shared_browser: Browser) -> Iterator[LocalCluster]:
     with run_cluster(nodes=1, auth=True, s3=True) as cluster, cluster.client() as client:
-        wait_until("the newest data format", lambda: client.cluster_status().format == FORMAT_VERSION)
+        wait_until("the newest data format", lambda: client.admin.cluster.status().format == FORMAT_VERSION)
         yield cluster
 
 
@@ -94,9 +94,9 @@ def test_bucket_is_created_configured_and_deleted(
     press(browser, "Edit: History policy")
     fill(browser, "Old versions per file", "5")
     submit(browser, "Save", "from “Unlimited” to “5 versions”")
-    assert client.bucket("site").history_policy == HistoryPolicy()
+    assert client.buckets.show("site").history_policy == HistoryPolicy()
     submit(browser, "Shorten history")
-    assert client.bucket("site").history_policy == HistoryPolicy(versions=5)
+    assert client.buckets.show("site").history_policy == HistoryPolicy(versions=5)
 
     press(browser, "Edit: CORS")
     browser.click("dialog button", "Add rule")
@@ -129,37 +129,37 @@ def test_bucket_is_created_configured_and_deleted(
 def test_edits_keep_what_someone_else_changed_meanwhile(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
-    client.create_bucket("team", versioning="Enabled")
-    client.set_history_policy("/team", HistoryPolicy(age_s=DAY_S, versions=3))
+    client.buckets.create("team", versioning="Enabled")
+    client.admin.history_policies.set("/team", HistoryPolicy(age_s=DAY_S, versions=3))
     client.write("/team/plan", b"123")
     client.write("/team/plan", b"45")
     log_in(browser, cluster, "buckets/team")
 
     press(browser, "Edit: Public access block")
-    client.set_bucket("team", tags={"a": "b"}, public_access_block=PublicAccessBlock(block_public_policy=True))
+    client.buckets.set("team", tags={"a": "b"}, public_access_block=PublicAccessBlock(block_public_policy=True))
     toggle(browser, "IgnorePublicAcls")
     submit(browser, "Save")
 
     press(browser, "Edit: History policy")
-    client.set_history_policy("/team", HistoryPolicy(age_s=90 * DAY_S, versions=3))
+    client.admin.history_policies.set("/team", HistoryPolicy(age_s=90 * DAY_S, versions=3))
     fill(browser, "Old versions per file", "7")
     submit(browser, "Save")
 
     press(browser, "Edit: Quota")
-    client.set_quota("/team", bytes_max=1000)
+    client.admin.quotas.set("/team", bytes_max=1000)
     fill(browser, "number of files", "10")
     submit(browser, "Save")
     browser.find(SETTING, "2 of 10 files and 5 B of 1,000 B used, including kept versions")
 
     press(browser, "Edit: CORS")
     theirs = [CorsRule(origins=["https://<b>theirs"], methods=["GET"])]
-    client.set_bucket("team", cors=theirs)
+    client.buckets.set("team", cors=theirs)
     browser.click("dialog button", "Add rule")
     browser.press("https://mine", Keys.ENTER)
     browser.find("dialog .problem", "Someone else has changed the CORS rules")
     browser.press(Keys.ESCAPE)
 
-    bucket = client.bucket("team")
+    bucket = client.buckets.show("team")
     assert bucket.public_access_block == PublicAccessBlock(ignore_public_acls=True, block_public_policy=True)
     assert bucket.history_policy == HistoryPolicy(age_s=90 * DAY_S, versions=7)
     assert (bucket.quota.files_max, bucket.quota.bytes_max) == (10, 1000)
@@ -185,10 +185,10 @@ def test_history_size_is_shown_and_expendable_history_is_turned_off(
 
 def test_only_permitted_actions_are_offered(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("read", "write", "hidden"):
-        client.create_bucket(name)
+        client.buckets.create(name)
     log_in(browser, cluster, "buckets")
     log_out(browser)
-    log_in(browser, cluster, "buckets", client.token_create("scoped", ["reader:/read", "writer:/write"]))
+    log_in(browser, cluster, "buckets", client.admin.tokens.create("scoped", ["reader:/read", "writer:/write"]))
     try:
         browser.find(".live .table")
         assert browser.texts(".live tbody th") == ["read", "write"]
@@ -210,7 +210,7 @@ def test_only_permitted_actions_are_offered(browser: Browser, cluster: LocalClus
 
 
 def test_details_show_what_s3_clients_see(browser: Browser, cluster: LocalCluster, client: Client, s3: Any) -> None:
-    client.create_bucket("media", versioning="Enabled", tags={"team": "web"})
+    client.buckets.create("media", versioning="Enabled", tags={"team": "web"})
     first = s3.put_object(Bucket="media", Key="logo", Body=b"old")
     second = s3.put_object(
         Bucket="media",
@@ -242,7 +242,7 @@ def test_details_show_what_s3_clients_see(browser: Browser, cluster: LocalCluste
     }
     assert browser.texts("#panel .version-id code") == [second["VersionId"], first["VersionId"]]
 
-    client.set_bucket("media", public_access_block=PublicAccessBlock(ignore_public_acls=True))
+    client.buckets.set("media", public_access_block=PublicAccessBlock(ignore_public_acls=True))
     show_details(browser, "plain")
     browser.find(".object-details", "Größe: groß")
     shown = browser.run(PROPERTIES)
@@ -306,7 +306,7 @@ async def test_format_5_offers_what_it_supports(browser: Browser, tmp_path: Path
     async with InProcessCluster(tmp_path, nodes=1, version=5) as old, AsyncClient(old.urls[0]) as fs:
         await fs.mkdir("/docs")
         await asyncio.to_thread(enable_versioning_and_create_key, old.urls[0])
-        assert (await fs.bucket("docs")).versioning == "Enabled"
+        assert (await fs.buckets.show("docs")).versioning == "Enabled"
 
 
 @pytest.mark.deep
@@ -320,34 +320,34 @@ def test_object_lock_needs_a_confirmation_and_prevents_suspending(
     submit(browser, "Create", "Neither object lock nor versioning can be disabled")
     assert not client.exists("/vault")
     submit(browser, "Enable object lock")
-    assert client.bucket("vault").object_lock is not None
+    assert client.buckets.show("vault").object_lock is not None
 
-    client.create_bucket("ledger", versioning="Enabled")
+    client.buckets.create("ledger", versioning="Enabled")
     log_in(browser, cluster, "buckets/ledger")
     press(browser, "Suspend: Versioning")
     submit(browser, "Suspend versioning")
-    assert client.bucket("ledger").versioning == "Suspended"
+    assert client.buckets.show("ledger").versioning == "Suspended"
     press(browser, "Enable: Object lock")
     submit(browser, "Save", "It also enables the bucket's versioning")
     submit(browser, "Enable object lock")
     browser.find(SETTING, "It cannot be suspended")
 
     press(browser, "Edit: Object lock")
-    client.set_object_lock_config("/ledger", mode="governance", days=3)
+    client.admin.retention.enable("/ledger", mode="governance", days=3)
     browser.click("dialog[open] button.main", "Save")
     browser.find("dialog .problem", "Someone else has changed the object lock settings")
-    assert client.bucket("ledger").object_lock.days == 3  # type: ignore[union-attr]
+    assert client.buckets.show("ledger").object_lock.days == 3  # type: ignore[union-attr]
 
 
 @pytest.mark.deep
 def test_policies_are_removed_and_hidden_contents_need_a_second_confirmation(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
-    client.create_bucket("open", versioning="Enabled")
+    client.buckets.create("open", versioning="Enabled")
     client.mkdir("/open/empty")
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::open/*"}
-    client.set_bucket_policy("open", json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
-    client.share("/open", public=True)
+    client.buckets.set_policy("open", json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    client.shares.create("/open", public=True)
     log_in(browser, cluster, "buckets/open")
     browser.find(SETTING, "Public, through the ACL public-read and a bucket policy")
     press(browser, "Make private: Public access")
@@ -357,7 +357,7 @@ def test_policies_are_removed_and_hidden_contents_need_a_second_confirmation(
     toggle(browser, "its own history policy")
     submit(browser, "Save", "from “Unlimited” to “None”")
     submit(browser, "Shorten history")
-    bucket = client.bucket("open")
+    bucket = client.buckets.show("open")
     assert (bucket.is_public, bucket.policy, bucket.history_policy) == (False, None, None)
 
     browser.click("main button", "Delete bucket")
@@ -369,7 +369,7 @@ def test_policies_are_removed_and_hidden_contents_need_a_second_confirmation(
 def test_bucket_pages_fit_a_phone_and_are_accessible(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     name = "long" * 15
     rule = CorsRule(id="<i>web", origins=[f"https://{name}.example.org"], methods=["GET"])
-    client.create_bucket(name, versioning="Enabled", cors=[rule], tags={"team": name})
+    client.buckets.create(name, versioning="Enabled", cors=[rule], tags={"team": name})
     log_in(browser, cluster, f"buckets/{name}")
     browser.emulate(phone=True, dark=True)
     try:

@@ -21,7 +21,7 @@ def cluster(shared_browser: Browser) -> Iterator[LocalCluster]:
 
 def test_a_tokens_changes_are_listed_undone_and_redone(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/report", b"good")
-    with Client(cluster.url, token=client.token_create("thief", ["writer:/"])) as thief:
+    with Client(cluster.url, token=client.admin.tokens.create("thief", ["writer:/"])) as thief:
         for path in ("/report", "/<b>note", "/shared"):
             thief.write(path, b"bad")
     client.write("/shared", b"mine")

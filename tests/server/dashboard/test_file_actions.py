@@ -171,8 +171,8 @@ def test_actions_are_labelled_and_work_by_touch(browser: Browser, cluster: Local
 def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/marks/site/index.html", "/marks/site.pdf", "/marks/pdf"):
         client.write(path, b"x", parents=True)
-    with connect(cluster.url, token=client.token_create("colleague", ["writer:/marks"])) as colleague:
-        colleague.share("/marks/site", public=True)
+    with connect(cluster.url, token=client.admin.tokens.create("colleague", ["writer:/marks"])) as colleague:
+        colleague.shares.create("/marks/site", public=True)
     log_in(browser, cluster, "/marks")
     browser.find(f"{row('site')} .share-mark", "Public")
     assert browser.texts(".share-mark:not([hidden])") == ["Public"]
@@ -202,7 +202,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
 def test_menu_offers_only_permitted_actions(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     def menu_of(*grants: str) -> list[str]:
         sign_out(browser)
-        browser.find("#token").send_keys(client.token_create(f"limited-{len(grants)}", grants), Keys.ENTER)
+        browser.find("#token").send_keys(client.admin.tokens.create(f"limited-{len(grants)}", grants), Keys.ENTER)
         right_click(browser, "book")
         return browser.texts(MENU_ITEM)
 

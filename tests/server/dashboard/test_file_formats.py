@@ -184,8 +184,8 @@ def test_revoking_a_token_offers_to_revoke_its_shares(
 ) -> None:
     name = f"sharer-{with_shares}"
     path = client.write(f"/{name}", b"").path
-    with connect(cluster.url, token=client.token_create(name, ["writer:/"])) as sharer:
-        sharer.share(path)
+    with connect(cluster.url, token=client.admin.tokens.create(name, ["writer:/"])) as sharer:
+        sharer.shares.create(path)
     log_in(browser, cluster, "tokens")
     browser.click(f'[aria-label="Revoke {name}"]')
     offer = browser.find("dialog[open] label", "Also revoke the 1 share")
@@ -193,4 +193,4 @@ def test_revoking_a_token_offers_to_revoke_its_shares(
         offer.click()
     browser.click("dialog button", "Revoke")
     browser.wait_gone(".table tr", name)
-    assert (path in [share.path for share in client.shares()]) is not with_shares
+    assert (path in [share.path for share in client.shares.list()]) is not with_shares

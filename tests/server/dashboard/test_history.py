@@ -146,8 +146,8 @@ def test_object_lock_is_shown_and_its_rejections_are_explained(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
     client.mkdir("/records/vault", parents=True)
-    client.set_object_lock_config("/records/vault", "governance", days=30)
-    client.set_legal_hold(client.write("/records/vault/ledger", b"1").path, True)
+    client.admin.retention.enable("/records/vault", "governance", days=30)
+    client.admin.retention.hold(client.write("/records/vault/ledger", b"1").path, True)
     log_in(browser, cluster, "/records/vault")
     show_details(browser, "ledger")
     assert ", legal hold" in browser.find("#panel .versions li", "Locked: governance mode until").text
@@ -273,7 +273,7 @@ def test_diff_is_correct_and_minimal(browser: Browser, cluster: LocalCluster) ->
 def test_authors_are_shown_except_on_share_links(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/team/plan.txt", b"first", parents=True)
     client.write("/team/old.txt", b"old")
-    with connect(cluster.url, token=client.token_create("nightly-job", ["writer:/team"])) as job:
+    with connect(cluster.url, token=client.admin.tokens.create("nightly-job", ["writer:/team"])) as job:
         job.write("/team/plan.txt", b"second")
         job.remove("/team/old.txt")
     log_in(browser, cluster, "/team")
@@ -284,7 +284,7 @@ def test_authors_are_shown_except_on_share_links(browser: Browser, cluster: Loca
     browser.find(".deleted li", "by nightly-job")
     browser.open(f"{cluster.url}/#cluster")
     browser.find("#events li", "/team/old.txt by nightly-job")
-    browser.open(client.share("/team"))
+    browser.open(client.shares.create("/team"))
     assert "nightly-job" not in browser.chrome.page_source
     browser.click("li a", "plan.txt")
     browser.find("h1", "plan.txt")

@@ -37,7 +37,7 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
     browser.find("dialog .problem", "Enter an age")
     browser.press(Keys.TAB, "1d")
     browser.find(".rule-preview", "would delete nothing now.")
-    wait_until("the files are a second old", lambda: client.lifecycle_preview(odd, due).files == 3)
+    wait_until("the files are a second old", lambda: client.admin.lifecycle.preview(odd, due).files == 3)
     browser.run("""
         const age = document.querySelector("dialog .amount input");
         age.value = "1s";
@@ -46,12 +46,12 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
     """)  # saves before the preview can appear
     browser.find("dialog .problem", "Check the preview")
     assert f"{odd}/logs/a" in browser.find(".rule-preview", "would delete 2 files (2 KiB) now.").text
-    assert client.lifecycle(odd).rules == []
+    assert client.admin.lifecycle.show(odd).rules == []
     assert axe_violations(browser) == []
     browser.click("dialog button", "Save")
     browser.find(".table tr", "Delete after 1 second.")
     browser.wait_gone("dialog[open]")
-    wait_until("the first pass", lambda: client.lifecycle(odd).last_pass)
+    wait_until("the first pass", lambda: client.admin.lifecycle.show(odd).last_pass)
     assert [entry.name for entry in client.list(odd)] == ["other"]
     log_in(browser, cluster, "lifecycle")
     browser.find(".table td", "Deleted ")
@@ -68,30 +68,30 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
 def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/site")
     tagged = LifecycleRule(id="tagged", tags={"a": "b"}, expire_s=5400, noncurrent_keep=2, s3_form="Filter")
-    client.set_lifecycle("/site", [tagged])
+    client.admin.lifecycle.set("/site", [tagged])
     log_in(browser, cluster, "/site")
     browser.click("#about")
     browser.find("#panel .rule", "Delete after 90 minutes.")
     browser.click("#panel .rule button", "Edit")
     browser.find("dialog p", "Files tagged a=b. Delete old versions, except the newest 2.")
-    client.set_lifecycle("/site", [added := LifecycleRule(id="added", expire_s=DAY_S), tagged])
+    client.admin.lifecycle.set("/site", [added := LifecycleRule(id="added", expire_s=DAY_S), tagged])
     browser.press(Keys.TAB * 3, "90d", Keys.ENTER)
     browser.find("dialog .problem", "history_age_s")
     browser.press(Keys.BACKSPACE * 2, "d", Keys.ENTER)
     browser.find("#panel .rule", "Delete old versions after 9 days")
     browser.wait_gone("dialog[open]")
-    assert client.lifecycle("/site").rules == [added, tagged.model_copy(update={"noncurrent_s": 9 * DAY_S})]
-    client.set_lifecycle("/site", [tagged])
+    assert client.admin.lifecycle.show("/site").rules == [added, tagged.model_copy(update={"noncurrent_s": 9 * DAY_S})]
+    client.admin.lifecycle.set("/site", [tagged])
     browser.click('[aria-label="Remove the rule tagged of /site"]')
     browser.click("dialog button", "Remove")
     browser.find("dialog .problem", "changed or removed this rule meanwhile")
     browser.click("dialog button", "Cancel")
     browser.click("#logout")
-    log_in(browser, cluster, "lifecycle", client.token_create("reader", ["reader:/site"]))
+    log_in(browser, cluster, "lifecycle", client.admin.tokens.create("reader", ["reader:/site"]))
     browser.find(".table tr", "tagged")
     assert browser.find_all(".table button") == []
     browser.click("#logout")
-    client.set_lifecycle("/site", [])
+    client.admin.lifecycle.set("/site", [])
 
 
 @pytest.mark.deep
@@ -105,7 +105,7 @@ async def test_overdue_pass_and_paused_rules_are_shown(browser: Browser, tmp_pat
         await asyncio.to_thread(browser.find, ".table .warn", "Files may be overdue by ")
         await asyncio.to_thread(browser.open, "about:blank")
         async with AsyncClient(idle.urls[0]) as client:
-            await client.pause_lifecycle("/")
+            await client.admin.lifecycle.pause("/")
         await asyncio.to_thread(browser.open, f"{idle.urls[0]}/#lifecycle")
         await asyncio.to_thread(browser.find, ".table .warn", "Paused until ")
         await asyncio.to_thread(browser.open, "about:blank")

@@ -44,10 +44,10 @@ def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: Loc
     client.write(f"/{LONG_NAME}/{LONG_NAME}.txt", b"x", parents=True)
     client.write(f"/{LONG_NAME}.txt", b"x")
     client.remove(f"/{LONG_NAME}.txt")
-    client.set_quota(f"/{LONG_NAME}", files_max=1000, bytes_max=10**12)
-    client.snapshot_create("before the long journey through the night")
-    client.token_create("somebody.with.a.long.name@example.org", [f"writer:/{LONG_NAME}"])
-    client.share(f"/{LONG_NAME}", password="open sesame")
+    client.admin.quotas.set(f"/{LONG_NAME}", files_max=1000, bytes_max=10**12)
+    client.snapshots.create("before the long journey through the night")
+    client.admin.tokens.create("somebody.with.a.long.name@example.org", [f"writer:/{LONG_NAME}"])
+    client.shares.create(f"/{LONG_NAME}", password="open sesame")
     log_in(phone, cluster)
     views = [("", label) for label in phone.texts("#views a") if label != "Administration"] + [("", "Admin")]
     views += [("admin-", label) for label in phone.texts("#admin-views a")]

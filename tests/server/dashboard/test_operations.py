@@ -38,27 +38,27 @@ def test_history_is_shortened_only_after_a_warning(browser: Browser, cluster: Lo
     browser.find(".figures", "30 days")
     browser.click("main button", "Change settings")
     fill(browser, "Keep old versions", "2mo")
-    client.cluster_configure({"history_versions": 50})  # the open form must not undo this
+    client.admin.cluster.set_settings({"history_versions": 50})  # the open form must not undo this
     submit(browser, "Save")
     browser.find(".figures", "60 days")
     browser.click("main button", "Change settings")
     fill(browser, "Keep old versions", "1w")
     submit(browser, "Save", "kept for 7 days instead of 60 days")
-    assert client.cluster_settings().history_age_s == 60 * DAY_S
+    assert client.admin.cluster.settings().history_age_s == 60 * DAY_S
     submit(browser, "Shorten history")
-    settings = client.cluster_settings()
+    settings = client.admin.cluster.settings()
     assert (settings.history_age_s, settings.history_versions) == (7 * DAY_S, 50)
 
 
 @pytest.mark.deep
 def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    client.snapshot_create("audit")
+    client.snapshots.create("audit")
     log_in(browser, cluster, "snapshots")
     browser.click('[aria-label="Lock audit"]')
     fill(browser, "Locked for", "3d")
     submit(browser, "Next", "Nobody can delete this snapshot for 3 days")
     browser.find("dialog .warn", "Without the lock, it is kept until you delete it")
-    assert [one.locked for one in client.snapshot_list()] == [False]
+    assert [one.locked for one in client.snapshots.list()] == [False]
     submit(browser, "Lock snapshot")
     browser.find('.table tr:not(:has([aria-label^="Delete"]))', "Manual, locked")
 
@@ -68,7 +68,7 @@ def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalClus
     submit(browser, "Save", "Nobody can delete a scheduled snapshot for 14 days")
     submit(browser, "Save and lock")
     browser.find(".figures", "1 day")
-    browser.wait("a snapshot", lambda: [one for one in client.snapshot_list() if one.scheduled and one.locked])
+    browser.wait("a snapshot", lambda: [one for one in client.snapshots.list() if one.scheduled and one.locked])
 
 
 @pytest.mark.deep
@@ -78,11 +78,11 @@ def test_directory_administrator_manages_only_its_own_locks(
     odd = "/team/<b> #1%"
     for path in (odd, "/other"):
         client.mkdir(path, parents=True)
-    client.set_object_lock_config("/other")
+    client.admin.retention.enable("/other")
     log_in(browser, cluster)
     browser.click("#logout")
     browser.find("#token")
-    log_in(browser, cluster, "object-lock", client.token_create("lead", ["admin:/team"]))
+    log_in(browser, cluster, "object-lock", client.admin.tokens.create("lead", ["admin:/team"]))
     offered = set(browser.texts("#admin-views a"))
     assert {"Object lock", "Quotas", "Lifecycle", "Tokens"} <= offered
     assert not {"Health", "Capacity", "Replication", "Backups", "History settings"} & offered
@@ -92,17 +92,17 @@ def test_directory_administrator_manages_only_its_own_locks(
     submit(browser, "Next", f"Object lock for {odd}")
     fill(browser, "Default retention", "Compliance")
     submit(browser, "Save", "Nobody can permanently delete a new version for 30 days")
-    assert client.object_lock_config(odd) is None
+    assert client.admin.retention.show(odd) is None
     submit(browser, "Enable object lock")
     browser.find(".table tr", "Compliance for 30 days")
     browser.click(".table button", "Edit")
     fill(browser, "Default retention", "None")
     submit(browser, "Save")
-    assert [(one.path, one.mode) for one in client.object_lock_configs()] == [("/other", None), (odd, None)]
+    assert [(one.path, one.mode) for one in client.admin.retention.show_all()] == [("/other", None), (odd, None)]
 
     browser.click("#logout")
     browser.find("#token")
-    log_in(browser, cluster, "health", client.token_create("user", ["writer:/"]))
+    log_in(browser, cluster, "health", client.admin.tokens.create("user", ["writer:/"]))
     browser.find("#views a[aria-current]", "Files")
     assert "Administration" not in browser.texts("#views a")
     browser.click("#logout")
@@ -117,7 +117,7 @@ def test_age_of_the_last_backup_is_shown(
         async with AsyncClient(cluster.url, token=token) as reader:
             await backup.create(reader, tmp_path / "nightly")
 
-    token = client.token_create("backups", ["reader:/"])
+    token = client.admin.tokens.create("backups", ["reader:/"])
     old = {"destination": "<b>tape", "revision": 1, "files": 1, "bytes": 1, "duration_ms": 3500 * DAY_S}
     log_in(browser, cluster, "backups")
     browser.find(".invite", "No backup has been reported")
@@ -137,7 +137,7 @@ def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, c
         browser.find('[aria-label="Revoke job"]')
         return browser.texts('tr:has([aria-label="Revoke job"]) [data-label="Last used"]')
 
-    with connect(cluster.url, token=client.token_create("job", ["reader:/"])) as job:
+    with connect(cluster.url, token=client.admin.tokens.create("job", ["reader:/"])) as job:
         assert last_use() == ["no use recorded"]
         job.exists("/large")
     browser.wait("the use", lambda: re.search("now|ago", last_use()[0]))
@@ -161,7 +161,7 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
     browser.find("dialog .warn", "The replication factor changes from all members to 3")
     submit(browser, "Drain")
     browser.find('tr:has([aria-label="Stop draining n4"])', "Drained, can be removed")
-    browser.wait("all members", lambda: all(member.lag == 0 for member in client.cluster_status().members))
+    browser.wait("all members", lambda: all(member.lag == 0 for member in client.admin.cluster.status().members))
     browser.click('[aria-label="Drain n3"]:enabled')
     browser.find("dialog h2", "Cannot drain n3")
     submit(browser, "Close")
@@ -173,12 +173,12 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
 @pytest.mark.deep
 def test_witness_is_shown_with_its_space(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     name = min({*cluster.nodes} - {cluster.leader()})
-    client.cluster_place(copies=3, witness=name)
+    client.admin.cluster.place(copies=3, witness=name)
     log_in(browser, cluster, "capacity")
     browser.find('[aria-label="Witness"] .figures', "Space for an outage")
     browser.click("#admin-views a", "Cluster")
     browser.find(f'#members [data-id="{name}"] .role', "witness")
-    client.cluster_place(copies=0, witness="")
+    client.admin.cluster.place(copies=0, witness="")
 
 
 @pytest.mark.deep

@@ -44,7 +44,7 @@ def cluster(shared_browser: Browser, tmp_path_factory: pytest.TempPathFactory) -
     ):
         client.write("/team/plans 100%/q1.txt", b"a plan", parents=True)
         for name in ("npm", "lemon"):
-            client.binding_set(f"staff-{name}", name, "groups", "staff", ["writer:/team"])
+            client.admin.bindings.create(f"staff-{name}", name, "groups", "staff", ["writer:/team"])
         yield cluster
 
 
@@ -111,7 +111,7 @@ def test_sign_in_returns_to_the_requested_page_and_sign_out_ends_the_session(
     assert browser.run("return sessionStorage.length") == 0
     token = stored_token(browser)
     with connect(cluster.url, token=token) as session:
-        assert session.whoami().person == f"{provider}:editor"
+        assert session.auth.whoami().person == f"{provider}:editor"
 
     browser.click("#logout")
     browser.find("#providers button")
@@ -160,7 +160,7 @@ def test_signing_in_again_keeps_the_text_in_the_editor(browser: Browser, cluster
     browser.click(f"{ROW} .name a", "draft.txt")
     browser.click("#viewer button", "Edit")
     browser.find(EDITOR).send_keys("unsaved")
-    client.person_revoke("npm:editor")
+    client.admin.tokens.revoke_person("npm:editor")
     browser.find("#login-expired", "Sign in again")
 
     first = browser.chrome.current_window_handle
@@ -211,7 +211,7 @@ def test_stored_pages_and_other_origins_can_neither_read_nor_use_the_session(
     pages = {"page.html": (f"<!doctype html>{script}", "text/html"), "picture.svg": (SVG % script, "image/svg+xml")}
     for name, (text, content_type) in pages.items():
         client.write(f"/team/{name}", text.encode(), content_type=content_type)
-    link = client.share("/team")
+    link = client.shares.create("/team")
     log_in(browser, cluster, "/team")
     token = stored_token(browser)
 
@@ -288,7 +288,7 @@ def test_personal_keys_are_created_used_and_revoked(browser: Browser, cluster: L
 def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
-    client.binding_set("release", "npm", "ref_type", "tag", ["writer:/team"], conditions=["sub^=repo:a/b"])
+    client.admin.bindings.create("release", "npm", "ref_type", "tag", ["writer:/team"], conditions=["sub^=repo:a/b"])
     log_in(browser, cluster, "bindings")
     browser.click("button", "New binding")
     name = browser.find("dialog.form input")
@@ -301,7 +301,7 @@ def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser.find(".table tr", "groups = guests")
     browser.find(".table tr", "ref_type = tag and sub starts with repo:a/b")
     browser.find(".table tr .warn", "also matches")
-    client.binding_delete("release")
+    client.admin.bindings.delete("release")
     wait_for_dialog_to_close(browser)
 
     forget_user(browser)
@@ -320,4 +320,4 @@ def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser.click('[aria-label="Delete guests"]')
     browser.click("dialog button", "Delete")
     browser.wait_gone(".table tr", "guests")
-    assert [each.name for each in client.binding_list()] == ["staff-lemon", "staff-npm"]
+    assert [each.name for each in client.admin.bindings.list()] == ["staff-lemon", "staff-npm"]

@@ -49,7 +49,7 @@ def check_page(browser: Browser, name: str) -> None:
 def test_shared_directory_is_browsed_previewed_and_downloaded(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
-    browser.open(client.share("/photos"))
+    browser.open(client.shares.create("/photos"))
     assert browser.texts("li bdi") == ["2026", ODD_NAME, "page.html", "report.pdf"]
     check_page(browser, "directory")
     browser.click("li a", "2026")
@@ -76,7 +76,7 @@ def test_shared_directory_is_browsed_previewed_and_downloaded(
 
 @pytest.mark.deep
 def test_password_is_requested_only_once(browser: Browser, client: Client) -> None:
-    link = client.share("/photos", password="sesame")
+    link = client.shares.create("/photos", password="sesame")
     browser.open(f"{link}/report.pdf")
     check_page(browser, "password")
     browser.find("input").send_keys("open", Keys.ENTER)
@@ -85,7 +85,7 @@ def test_password_is_requested_only_once(browser: Browser, client: Client) -> No
     browser.find("h1", "report.pdf")
     browser.open(link)
     assert len(browser.texts("li bdi")) == 4
-    client.unshare(link)
+    client.shares.delete(link)
     browser.open(link)
     browser.find("h1", "Not found")
     check_page(browser, "nothing")

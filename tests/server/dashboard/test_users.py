@@ -37,7 +37,7 @@ def secret_of(name: str) -> str:
 
 def create_users(cluster: LocalCluster) -> None:
     with cluster.client() as client:
-        wait_until("the newest data format", lambda: client.cluster_status().format == FORMAT_VERSION)
+        wait_until("the newest data format", lambda: client.admin.cluster.status().format == FORMAT_VERSION)
         client.write("/photos/cat", b"a cat", parents=True)
         client.admin.policies.set("photos", POLICY)
         client.admin.users.set(ALICE, secret=secret_of(ALICE), policies=["photos", "writeonly"])

@@ -123,7 +123,7 @@ def install(folder: Path) -> Iterator[Installation]:
 
 def _connect(stack: ExitStack, cluster: LocalCluster) -> Client:
     fs = stack.enter_context(cluster.client(deadline_s=PATIENT_S))
-    wait_until("the newest data format", lambda: fs.cluster_status().format == FORMAT_VERSION)
+    wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
     return fs
 
 

@@ -149,7 +149,7 @@ async def test_deletion_works_after_disks_filled_up_while_a_member_needed_a_stat
             stack.enter_context(small_disk(directory, size_mib * MIB))
         cluster = stack.enter_context(LocalCluster(nodes=5, dir=tmp_path))
         async with AsyncClient([cluster.node_urls["n1"]]) as fs:
-            await fs.cluster_transfer("n1")
+            await fs.admin.cluster.transfer("n1")
             cluster.pause("n2")
             with suppress(StorageFull):
                 for batch in itertools.count():
@@ -160,6 +160,6 @@ async def test_deletion_works_after_disks_filled_up_while_a_member_needed_a_stat
                             transaction.write(f"/{batch}/{number}", random.randbytes(32_000), parents=True)
             assert "could not fetch a state snapshot" in cluster.log_path("n2").read_text()
             assert not [node for node in ("n3", "n4") if "no disk space left" in cluster.log_path(node).read_text()]
-            await fs.cluster_configure({"history_age_s": 0})
+            await fs.admin.cluster.set_settings({"history_age_s": 0})
             await fs.remove("/0", recursive=True)
             assert not await fs.exists("/0")

@@ -19,9 +19,9 @@ from yarl import URL
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports, is_port_free
+from tests.docs.conftest import code_blocks
 from tests.server.dashboard.browser import chromium
 from tests.server.dashboard.helpers import row
-from tests.docs.conftest import code_blocks
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT

@@ -36,7 +36,9 @@ def read(s3: Any, key: str, **options: str) -> bytes:
 
 def test_a_wipe_is_undone_and_a_failback_revives_nothing(tmp_path):
     with empty_cluster(tmp_path / "a") as first, empty_cluster(tmp_path / "b") as second, first.client() as root:
-        key, stolen = (AccessKey(name, root.token_create(name, ["admin:/"], s3=True)) for name in ("owner", "stolen"))
+        key, stolen = (
+            AccessKey(name, root.admin.tokens.create(name, ["admin:/"], s3=True)) for name in ("owner", "stolen")
+        )
         s3 = key.client(first.url_of("s3"))
         s3.create_bucket(Bucket="docs")
         s3.put_bucket_versioning(Bucket="docs", VersioningConfiguration={"Status": "Enabled"})
@@ -52,7 +54,7 @@ def test_a_wipe_is_undone_and_a_failback_revives_nothing(tmp_path):
             s3.delete_object(Bucket="docs", Key=one["Key"], VersionId=one["VersionId"])
         s3.delete_bucket(Bucket="docs")
         replicate("run", first, second, "--once")
-        root.token_revoke("stolen")
+        root.admin.tokens.revoke("stolen")
         s3.delete_object(Bucket="people", Key="cv", VersionId=lagging)
 
         replicate("promote", None, second)

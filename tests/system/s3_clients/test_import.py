@@ -470,7 +470,7 @@ def test_bucket_that_is_in_use_is_left_alone(migration: Migration, fs: Client) -
     migration.run(delete=True)
     assert "--overwrite" in migration.differences[""]
     assert migration.keys_in_raftfs() == ["ours"]
-    assert fs.bucket(migration.bucket).versioning is None
+    assert fs.buckets.show(migration.bucket).versioning is None
 
     migration.run(overwrite=True)
     assert migration.keys_in_raftfs() == ["ours", "theirs"]
@@ -528,10 +528,10 @@ def test_configuration(migration: Migration, mc: Shell, fs: Client, cluster: Loc
     statuses = [send(cluster.url_of("s3"), "GET", f"/{bucket}/{key}").status for key in ("avatar", "upload")]
     assert statuses == [403, 403]
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/public/logo").status == 200
-    imported = fs.bucket(bucket)
+    imported = fs.buckets.show(bucket)
     assert (imported.object_lock.mode, imported.object_lock.years) == ("governance", 7)
     assert (imported.quota.bytes_max, imported.tags) == (1024**3, {"team": "legal"})
-    rules = fs.lifecycle(f"/{bucket}")
+    rules = fs.admin.lifecycle.show(f"/{bucket}")
     assert (rules.paused, [rule.noncurrent_s for rule in rules.rules]) == (True, [90 * 86_400])
 
     migration.old.delete_bucket_policy(Bucket=bucket)
@@ -539,7 +539,7 @@ def test_configuration(migration: Migration, mc: Shell, fs: Client, cluster: Loc
     migration.run()
     assert migration.differences.keys() == {"upload"}
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/public/logo").status == 403
-    assert fs.lifecycle(f"/{bucket}").rules == []
+    assert fs.admin.lifecycle.show(f"/{bucket}").rules == []
 
 
 def test_policy_never_grants_more(migration: Migration, mc: Shell, cluster: LocalCluster) -> None:
@@ -717,7 +717,7 @@ def test_command(migration: Migration, cluster: LocalCluster, fs: Client, tmp_pa
 
     migration.delete("bad\x1b[2J/")
     assert attempt("--verify")[0] == 1
-    code, text = attempt(RAFTFS_TOKEN=fs.token_create("import-writer", ["writer:/"]))
+    code, text = attempt(RAFTFS_TOKEN=fs.admin.tokens.create("import-writer", ["writer:/"]))
     assert (code, "requires admin:/" in text) == (7, True)
     code, text = attempt(AWS_SECRET_ACCESS_KEY="wrong")
     assert (code, "AWS_SECRET_ACCESS_KEY" in text, "raftfs login" in text) == (7, True, False)

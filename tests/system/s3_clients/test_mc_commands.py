@@ -163,8 +163,8 @@ def find_differences(commands: list[str], minio: list[Result], raftfs: list[Resu
 def raftfs_url(tmp_path_factory: pytest.TempPathFactory, receiver: Receiver, secret: Path) -> Iterator[str]:
     """Run an empty cluster whose gateway has a webhook, which ``raftfs serve`` cannot have."""
     for endpoint in run_endpoint(tmp_path_factory):
-        endpoint.fs.token_create(servers.KEY, ["admin:/"], s3=True, token=servers.SECRET)
-        endpoint.fs.cluster_configure({"allow_anonymous_writes": 1})
+        endpoint.fs.admin.tokens.create(servers.KEY, ["admin:/"], s3=True, token=servers.SECRET)
+        endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
         with notifying_gateway(endpoint, secret, {"PRIMARY": receiver.url}) as gateway:
             yield gateway.url
 

@@ -313,7 +313,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
         s3 = serve(S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node,), token=ROOT))))
         webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((node,)))))
         fs = stack.enter_context(Client(node, token=ROOT))
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             pass
         for file in FILES:
             fs.write(file, file.encode(), parents=True)
@@ -321,8 +321,8 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
         for kind, grants in GRANTS.items():
             name = kind.replace(" ", "-")
             expires_s = 0.001 if kind == "expired" else None
-            keys[kind] = Key(name, fs.token_create(name, grants, s3=True, expires_s=expires_s))
-        fs.token_revoke("revoked")
+            keys[kind] = Key(name, fs.admin.tokens.create(name, grants, s3=True, expires_s=expires_s))
+        fs.admin.tokens.revoke("revoked")
         yield Servers(node, frontend, s3, webdav, keys)
 
 
@@ -362,14 +362,14 @@ def test_every_interface_enforces_actions(
 ) -> None:
     name = f"actions-{next(_numbers)}"
     with Client(servers.node, token=ROOT) as fs:
-        servers.keys[name] = Key(name, fs.token_create(name, [f"{actions}:/a"], s3=True))
+        servers.keys[name] = Key(name, fs.admin.tokens.create(name, [f"{actions}:/a"], s3=True))
         assert _allowed_actions(enter(way, name), fs) == actions
 
 
 def test_gateway_that_does_not_know_actions_gets_no_secret_of_a_restricted_key(servers: Servers) -> None:
     with Client(servers.frontend, token=ROOT) as fs:
-        secret = fs.token_create("restricted", ["get:/a"], s3=True)
-        assert fs.token_s3_secret("restricted") == secret
+        secret = fs.admin.tokens.create("restricted", ["get:/a"], s3=True)
+        assert fs.admin.tokens.s3_secret("restricted") == secret
     for name, status in (("restricted", 404), ("reader", 200)):
         url = f"{servers.frontend}/v1/tokens/{name}/s3"
         assert urllib3.request("GET", url, headers={"Authorization": f"Bearer {ROOT}"}).status == status
@@ -396,7 +396,9 @@ def _allowed_actions(caller: Interface, fs: Client) -> str:
 def test_mount_enforces_actions(servers: Servers, tmp_path: Path) -> None:
     skip_unless_mountable()
     with Client(servers.node, token=ROOT) as fs:
-        mount = Mount(servers.node, Key("keeper", fs.token_create("keeper", ["get,list,put:/a"], s3=True)), tmp_path)
+        mount = Mount(
+            servers.node, Key("keeper", fs.admin.tokens.create("keeper", ["get,list,put:/a"], s3=True)), tmp_path
+        )
         try:
             assert _allowed_actions(mount, fs) == "get,list,put"
         finally:
@@ -407,7 +409,7 @@ def test_upload_only_token_replaces_a_large_file_with_the_command(servers: Serve
     local = tmp_path / "large"
     local.write_bytes(bytes(limits.CLIENT_COMPARED_BYTES_MIN))  # from this size, an upload first reads the old file
     with Client(servers.node, token=ROOT) as fs:
-        token = fs.token_create("uploader", ["put:/a"])
+        token = fs.admin.tokens.create("uploader", ["put:/a"])
         fs.write("/a/b/large", b"old")
         assert run(["--endpoint", servers.node, "--token", token, "put", str(local), "/a/b/large"]) == 0
         assert fs.stat("/a/b/large").size == limits.CLIENT_COMPARED_BYTES_MIN
@@ -466,9 +468,9 @@ def _succeeds(call: Callable[[str], None], path: str) -> bool:
 def unlisted(servers: Servers) -> Iterator[None]:
     """Make /a public without listing."""
     with Client(servers.node, token=ROOT) as fs:
-        fs.share("/a", public=True, listing=False)
+        fs.shares.create("/a", public=True, listing=False)
         yield
-        fs.unshare("/a")
+        fs.shares.delete("/a")
 
 
 @pytest.mark.usefixtures("unlisted")

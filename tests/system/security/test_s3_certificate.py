@@ -28,11 +28,11 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(
         tls_cluster(tmp_path, auth=AUTH) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
     ):
-        await root.cluster_wait()
-        await root.certificate_allow("gateway", ["admin:/"])
+        await root.admin.cluster.wait()
+        await root.admin.tokens.allow_certificate("gateway", ["admin:/"])
         for bucket in ("mine", "other"):
             await root.write(f"/{bucket}/k", b"x", parents=True)
-        secret = await root.token_create("scoped", ["reader:/mine"], s3=True)
+        secret = await root.admin.tokens.create("scoped", ["reader:/mine"], s3=True)
         files = valid_certificate(cluster.ca, "gateway")
         options = GatewayClient(
             cluster.nodes[cluster.leader()].url, ca=files.ca, cert=files.cert, key=files.key
@@ -50,5 +50,5 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(
                 return (await asyncio.to_thread(exchange, server.url, request)).split()[1]
 
             assert (await status("/mine/k"), await status("/other/k")) == (b"200", b"403")
-            await root.token_revoke("scoped")
+            await root.admin.tokens.revoke("scoped")
             assert await status("/mine/k") == b"403"

@@ -151,21 +151,21 @@ async def test_public_directory_can_be_downloaded_without_a_token(cluster: InPro
 
 async def test_client_creates_and_revokes_share_links(cluster: InProcessCluster) -> None:
     async with AsyncClient.from_options(Options((cluster.urls[1],), token=ROOT)) as fs:
-        first = await fs.share("/site/g")
+        first = await fs.shares.create("/site/g")
         assert first.startswith(f"{cluster.urls[1]}/s/")
-        second = await fs.share("/site/g", expires_s=60, password="open")
-        open_to_all = await fs.share("/site", public=True)
+        second = await fs.shares.create("/site/g", expires_s=60, password="open")
+        open_to_all = await fs.shares.create("/site", public=True)
         assert (await send("", "GET", f"{open_to_all}/g")).body == b"/site/g"
-        assert {(one.path, one.type, one.password) for one in await fs.shares()} == {
+        assert {(one.path, one.type, one.password) for one in await fs.shares.list()} == {
             ("/site", "public", False), ("/site/g", "link", False), ("/site/g", "link", True),
         }  # fmt: skip
-        await fs.unshare(second)
-        await fs.unshare("/site")
-        (left,) = await fs.shares()
-        await fs.unshare(left.name)
+        await fs.shares.delete(second)
+        await fs.shares.delete("/site")
+        (left,) = await fs.shares.list()
+        await fs.shares.delete(left.name)
         for gone in (first, "/site", "/site/g", left.name):
             with pytest.raises(errors.NotFound):
-                await fs.unshare(gone)
+                await fs.shares.delete(gone)
 
 
 @pytest.mark.parametrize("version", [4, FORMAT_VERSION])
@@ -178,14 +178,14 @@ async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path:
     ):
         (url,) = cluster.urls
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
-        (earlier,) = await fs.shares()
-        await fs.token_revoke("ci")
+        (earlier,) = await fs.shares.list()
+        await fs.admin.tokens.revoke("ci")
         # Format 4 distinguishes tokens of the same name by their creation times.
         await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
-        assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)
+        assert (len(await fs.shares.list()), len(await fs.shares.list(token="ci"))) == (2, 1)
         if version == 4:
             with pytest.raises(errors.UpgradeUnfinished):
-                await fs.token_revoke("ci", shares=True)
+                await fs.admin.tokens.revoke("ci", shares=True)
         await revoke_token_and_its_shares(fs, "ci")
-        assert (await fs.token_list(), await fs.shares()) == ([], [earlier])
+        assert (await fs.admin.tokens.list(), await fs.shares.list()) == ([], [earlier])

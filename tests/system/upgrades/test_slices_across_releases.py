@@ -94,7 +94,7 @@ def test_new_client_checks_versions_itself_for_an_old_server(old: Release, tmp_p
             assert fs.read("/copy") == b"new"
 
             replace_by_rename(fs, "/image", OLD, NEW)
-            fs.cluster_wait(timeout=60)  # a delta upload needs a leader that has checked its chunks
+            fs.admin.cluster.wait(timeout=60)  # a delta upload needs a leader that has checked its chunks
             (tmp_path / "image").write_bytes(NEW + b"changed")
             reports: list[Progress] = []
             fs.put(tmp_path / "image", "/image", progress=reports.append)

@@ -186,9 +186,9 @@ def test_library_uses_the_same_connections(run: Run, cluster: LocalCluster, monk
 
 def test_session_belongs_to_its_connection(run: Run, cluster: LocalCluster) -> None:
     with cluster.client() as client:
-        identity = client.cluster_status().identity
+        identity = client.admin.cluster.status().identity
         assert identity is not None
-        token = client.token_create("ann", ["reader:/"])
+        token = client.admin.tokens.create("ann", ["reader:/"])
     stored_sessions.save(stored_sessions.StoredSession(identity, [cluster.url], None, token, "guest"))
     run("connection create second {prod}")
     assert run("cat guest:/name").out == "prod"

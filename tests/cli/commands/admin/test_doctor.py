@@ -149,7 +149,7 @@ def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
 
 def has_missing_chunks(cluster: LocalCluster) -> bool:
     with cluster.client() as client:
-        return any(member.missing_chunks for member in client.cluster_status().members)
+        return any(member.missing_chunks for member in client.admin.cluster.status().members)
 
 
 @pytest.mark.deep
@@ -198,8 +198,8 @@ def test_doctor_reports_clock_skew(tmp_path: Path) -> None:
 
         offset.write_text("+5184000")  # 60 days ahead; this node is then made the leader
         with cluster.client() as client:
-            assert client.cluster_status().time_ahead_ms == 0
-            client.cluster_transfer(late)
+            assert client.admin.cluster.status().time_ahead_ms == 0
+            client.admin.cluster.transfer(late)
             dated = [client.write("/dated", b"").modified_ms for _ in range(3)]
             wait_until("another one to lead", lambda: cluster.leader() != late)
             dated.append(client.write("/dated", b"").modified_ms)

@@ -43,8 +43,8 @@ def test_state_directory_inside_the_sync_root_is_not_synced(pair: SyncPair, monk
     monkeypatch.setenv("XDG_STATE_HOME", str(pair.here / "[state]"))
     trash = fill_trash(pair)
     pair.sync(exclude=["+ *"])
-    pair.fs.sync_put(pair.here, pair.top)
-    pair.fs.sync_get(pair.top, pair.here, delete=True)
+    pair.fs.sync.put(pair.here, pair.top)
+    pair.fs.sync.get(pair.top, pair.here, delete=True)
     assert (pair.read_remote(), len(read(trash))) == ({"dir/replaced": "new", "stays": "stays"}, 2)
 
 
@@ -85,7 +85,7 @@ def test_abandoned_downloads_are_removed_and_active_ones_are_preserved(pair: Syn
     write(pair.here, {"dir/.a.0123456789ab.part": "", ".big.sync.part": "", ".mine.part": "of the user"})
     live = open_download_target(pair.here / "dir" / "b")
     with live.file:
-        pair.fs.sync_put(pair.here, pair.top)
+        pair.fs.sync.put(pair.here, pair.top)
         pair.sync() if call == "sync_both" else getattr(pair.fs, call)(pair.top, pair.here)
     live.finish()
     assert sorted(read(pair.here)) == [".mine.part", "dir/a", "dir/b"]

@@ -34,5 +34,5 @@ def machine() -> Iterator[Machine]:
         stack.callback(lambda: [machine.stop(program, signal.SIGTERM) for program in list(machine.processes)])
         machine.start("node", "mounter")
         with cluster.client() as fs:
-            wait_until("the current format", lambda: fs.cluster_status().format == FORMAT_VERSION)
+            wait_until("the current format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
         yield machine

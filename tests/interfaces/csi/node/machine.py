@@ -96,8 +96,8 @@ class Machine:
         volume = Volume(f"pvc-{uuid.uuid4()}", "", list(options))
         with self.cluster.client() as fs:
             fs.write(f"{volume.path}/greeting", b"hello", parents=True)
-            fs.set_quota(volume.path, bytes_max=QUOTA_BYTES)
-            volume.token = fs.token_create(volume.id, [f"writer:{volume.path}"])
+            fs.admin.quotas.set(volume.path, bytes_max=QUOTA_BYTES)
+            volume.token = fs.admin.tokens.create(volume.id, [f"writer:{volume.path}"])
         return volume
 
     def new_pod(self, name: str = "app") -> Pod:

@@ -21,7 +21,7 @@ def allow(machine: Machine, name: str, role: str, path: str) -> Volume:
     """Register a token as the setup Job does, and return a volume for the whole directory."""
     with machine.cluster.client() as fs:
         fs.write(f"{path}/greeting", b"hello", parents=True)
-        token = fs.token_create(TOKEN_PREFIX + name, [f"{role}:{path}"])
+        token = fs.admin.tokens.create(TOKEN_PREFIX + name, [f"{role}:{path}"])
     return Volume(name, token, attributes={"path": path})
 
 
@@ -67,10 +67,10 @@ async def test_a_directory_that_is_not_allowed_is_rejected_with_the_next_step(ma
     revoked = allow(machine, "removed", "writer", "/data")
     provisioned = machine.new_volume()
     with machine.cluster.client() as fs:
-        fs.token_revoke(f"{TOKEN_PREFIX}removed")
+        fs.admin.tokens.revoke(f"{TOKEN_PREFIX}removed")
         fs.mkdir("/database")
         fs.write("/data/link", b"/database", metadata={"mode": "120777"})
-        unlisted_token = fs.token_create("unlisted", ["writer:/data"])
+        unlisted_token = fs.admin.tokens.create("unlisted", ["writer:/data"])
 
     def at(path: str) -> Volume:
         return replace(volume, attributes={"path": path})

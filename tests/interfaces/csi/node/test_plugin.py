@@ -148,7 +148,7 @@ async def test_every_call_can_be_repeated_also_concurrently_and_after_a_crash(ma
     with pytest.raises(OSError, match="Read-only file system"):
         (reader.files / "log").write_bytes(b"")
     with machine.cluster.client() as fs:
-        assert fs.history(f"{volume.path}/log").versions[0].author.name == volume.id
+        assert fs.history.list(f"{volume.path}/log").versions[0].author.name == volume.id
     stats = await machine.stats(volume, reader)
     assert stats.usage[0] == messages.Usage(QUOTA_BYTES - 19, QUOTA_BYTES, 19, messages.BYTES)
     assert not stats.condition.abnormal

@@ -58,7 +58,7 @@ def restore_disk(cluster, copy):
 @pytest.mark.parametrize("is_watching", [False, True])
 async def test_the_loss_of_a_revision_that_the_watch_has_not_reported_is_detected(tmp_path, is_watching):
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             pass
         before = fs.write("/before", b"").revision
         copy_disk(cluster, tmp_path / "copy")
@@ -128,7 +128,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
     skip_unless_mountable()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             pass
         fs.write("/before", b"")
         mounted = MountProcess(tmp_path / "mount", cluster.url)

@@ -181,7 +181,7 @@ def test_restored_folder_shows_the_restored_file(place: SharedDirectory, mount: 
     wait_until("the change", lambda: size_of(file) == 6)
     mount.cache(file)
     place.fs.remove(f"{place.path}/folder", recursive=True)
-    place.fs.undelete(f"{place.path}/folder", revision=revision)
+    place.fs.trash.restore(f"{place.path}/folder", revision=revision)
     wait_until("the restored version", lambda: size_of(file) == 5)
 
 

@@ -164,7 +164,7 @@ def test_copied_range_is_saved_even_if_its_source_is_pruned_first(tmp_path: Path
     skip_unless_mountable()
     data = os.urandom(5 * _MIB)
     with LocalCluster(nodes=1, collect_period_s=0.1) as cluster, cluster.client() as fs:
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         fs.write("/source", data)
         mounted = MountProcess(tmp_path / "mount", cluster.url)
         try:

@@ -89,7 +89,7 @@ def test_a_full_directory_loses_no_acknowledged_file_and_allows_deletions(
     first, second = mount.directory / "first", mount.directory / "second"
     first.mkdir()
     second.mkdir()
-    place.fs.set_quota(place.path, bytes_max=1000)
+    place.fs.admin.quotas.set(place.path, bytes_max=1000)
     (first / "acknowledged").write_bytes(bytes(200_000))
     with (first / "acknowledged").open("rb") as file, pytest.raises(OSError, match="quota exceeded"):
         os.fsync(file.fileno())
@@ -99,7 +99,7 @@ def test_a_full_directory_loses_no_acknowledged_file_and_allows_deletions(
 
     large = os.open(mount.directory / "large", os.O_RDWR | os.O_CREAT)
     try:
-        place.fs.set_quota(place.path, bytes_max=6 * MIB)
+        place.fs.admin.quotas.set(place.path, bytes_max=6 * MIB)
         os.write(large, b"x" * 5 * MIB)  # uploaded ahead of the rest
         os.pwrite(large, b"end", 9 * MIB)
         with pytest.raises(OSError, match="quota exceeded"):

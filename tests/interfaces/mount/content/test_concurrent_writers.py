@@ -301,4 +301,4 @@ def test_append_is_saved_atomically(place: SharedDirectory) -> None:
                 os.close(os.dup(file.fileno()))  # triggers a save
             assert writing.result() == 5000
         assert (place.there / name).read_bytes() == b"x" * 1000 + record
-        assert {version.size for version in place.fs.history(f"{place.path}/{name}").versions} <= {1000, 6000}
+        assert {version.size for version in place.fs.history.list(f"{place.path}/{name}").versions} <= {1000, 6000}

@@ -102,7 +102,7 @@ def test_files_over_their_quota_do_not_block_other_files(
     place: SharedDirectory, mount: MountProcess, flags: int
 ) -> None:
     place.fs.mkdir(f"{place.path}/full")
-    place.fs.set_quota(f"{place.path}/full", bytes_max=1)
+    place.fs.admin.quotas.set(f"{place.path}/full", bytes_max=1)
     files = [os.open(mount.directory / f"full/{n}", os.O_WRONLY | os.O_CREAT | flags) for n in range(90)]
     for file in files:
         with suppress(OSError):

@@ -107,7 +107,7 @@ def test_name_conflict_saves_the_deferred_file_as_a_new_version(place: SharedDir
     os.close(descriptor)
     fsync_directory(place.here)
     assert (place.there / "file").read_text() == "ours"
-    versions = place.fs.history(f"{place.path}/file").versions
+    versions = place.fs.history.list(f"{place.path}/file").versions
     assert b"theirs" in [place.fs.read(f"{place.path}/file", revision=version.at) for version in versions]
 
 
@@ -122,7 +122,7 @@ def test_remotely_deleted_directory_does_not_block_other_files(place: SharedDire
 
 
 def test_exceeded_quota_is_reported_and_no_file_is_lost(place: SharedDirectory) -> None:
-    place.fs.set_quota(place.path, files_max=3)
+    place.fs.admin.quotas.set(place.path, files_max=3)
     made = 0
 
     def fill() -> None:
@@ -138,7 +138,7 @@ def test_exceeded_quota_is_reported_and_no_file_is_lost(place: SharedDirectory) 
         os.fsync(file.fileno())
     assert rejected.value.errno == errno.EDQUOT
     (place.here / f"{made - 1}").unlink()
-    place.fs.set_quota(place.path)
+    place.fs.admin.quotas.set(place.path)
     wait_for(lambda: len(os.listdir(place.there)) == made - 1)
 
 
@@ -157,7 +157,7 @@ def test_rejected_files_do_not_block_other_files(place: SharedDirectory) -> None
     for name in ("full", "free"):
         (place.here / name).mkdir()
     fsync_directory(place.here)
-    place.fs.set_quota(f"{place.path}/full", bytes_max=1000)
+    place.fs.admin.quotas.set(f"{place.path}/full", bytes_max=1000)
     for number in range(5):
         (place.here / "free" / f"{number}").write_bytes(b"x" * 900)
         with suppress(OSError):  # after the first rejection, programs get the error immediately
@@ -191,7 +191,7 @@ def test_overlong_path_is_rejected_immediately(place: SharedDirectory) -> None:
 
 def test_file_that_close_cannot_save_is_copied_locally(place: SharedDirectory) -> None:
     """Without ``-o writeback``, the program gets the error, but may have exited regardless."""
-    place.fs.set_quota(place.path, bytes_max=10)
+    place.fs.admin.quotas.set(place.path, bytes_max=10)
     with pytest.raises(OSError) as rejected:
         (place.there / "file").write_bytes(b"eleven byte")
     assert rejected.value.errno == errno.EDQUOT
@@ -208,7 +208,7 @@ def test_file_still_rejected_at_unmount_is_copied_locally(
     (url,) = store.options.endpoints
     mounted = MountProcess(tmp_path / "ends", url, "-o", "writeback")
     (mounted.directory / "refused").mkdir()
-    store.set_quota("/refused", bytes_max=10)
+    store.admin.quotas.set("/refused", bytes_max=10)
     (mounted.directory / "refused" / "file").write_bytes(b"eleven byte")
     helper = tmp_path / "umount.fuse.raftfs"  # the name under which `umount` looks for it in /sbin
     helper.symlink_to(Path(sys.executable).with_name("raftfs"))

@@ -66,7 +66,7 @@ async def test_revoked_token_cannot_read_cached_data(tmp_path: Path) -> None:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
         MountClient(cluster.urls, token=ROOT) as root,
-        MountClient(cluster.urls, token=await root.token_create("mount", ["reader:/"])) as client,
+        MountClient(cluster.urls, token=await root.admin.tokens.create("mount", ["reader:/"])) as client,
         running_cache(tmp_path / "cache", PATIENT._replace(authorized_s=0)) as cache,
     ):
         await root.write("/file", DATA[:MIB])
@@ -74,7 +74,7 @@ async def test_revoked_token_cannot_read_cached_data(tmp_path: Path) -> None:
         assert [bytes(block) async for block in version.read_blocks(0, MIB, MIB)] == [DATA[:MIB]]
         await asyncio.gather(*cache._fills.values())
         assert await version.read_cached(0, 10) == DATA[:10]
-        await root.token_revoke("mount")
+        await root.admin.tokens.revoke("mount")
         assert version.read_now(0, 10) is None
         with pytest.raises(errors.Unauthorized):
             await version.read_cached(0, 10)

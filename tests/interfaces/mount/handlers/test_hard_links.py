@@ -117,7 +117,7 @@ def test_deleting_an_open_source_leaves_a_changed_copy_alone(at: SharedDirectory
 
 def test_a_copy_counts_against_the_quota(at: SharedDirectory) -> None:
     (at.here / "source").write_bytes(bytes(600))
-    at.fs.set_quota(at.path.removesuffix("/links"), bytes_max=1000)
+    at.fs.admin.quotas.set(at.path.removesuffix("/links"), bytes_max=1000)
     with pytest.raises(OSError) as rejected:
         os.link(at.here / "source", at.here / "copy")
     assert rejected.value.errno == errno.EDQUOT

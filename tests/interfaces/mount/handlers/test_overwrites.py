@@ -42,7 +42,7 @@ CONTAINERS = {
 
 
 def version_sizes(place: SharedDirectory, name: str) -> list[int]:
-    return [version.size for version in place.fs.history(f"{place.path}/{name}").versions]
+    return [version.size for version in place.fs.history.list(f"{place.path}/{name}").versions]
 
 
 @pytest.mark.parametrize("flags", [os.O_WRONLY, os.O_RDWR, os.O_WRONLY | os.O_APPEND])

@@ -32,7 +32,7 @@ async def statfs(store: Client, path: str) -> tuple[int, ...]:
 
 
 def test_a_mount_shows_its_quota_and_follows_changes(place: SharedDirectory, tmp_path: Path) -> None:
-    place.fs.set_quota(place.path, bytes_max=10 * BLOCK_BYTES, files_max=5)
+    place.fs.admin.quotas.set(place.path, bytes_max=10 * BLOCK_BYTES, files_max=5)
     place.fs.write(f"{place.path}/file", bytes(BLOCK_BYTES + 1))
     mounted = MountProcess(tmp_path / "mount", f"{place.fs.options.endpoints[0]}:{place.path}")
 
@@ -42,7 +42,7 @@ def test_a_mount_shows_its_quota_and_follows_changes(place: SharedDirectory, tmp
 
     try:
         wait_until("the quota", lambda: shown() == (BLOCK_BYTES, 10, 8, 8, 5, 4))
-        place.fs.set_quota(place.path, bytes_max=20 * BLOCK_BYTES)
+        place.fs.admin.quotas.set(place.path, bytes_max=20 * BLOCK_BYTES)
         wait_until("the larger quota", lambda: shown() == (BLOCK_BYTES, 20, 18, 18, 0, 0))
     finally:
         assert mounted.stop() == 0
@@ -51,13 +51,13 @@ def test_a_mount_shows_its_quota_and_follows_changes(place: SharedDirectory, tmp
 async def test_nothing_is_free_above_the_quota(store: Client) -> None:
     for name in "ab":
         store.write(f"/statfs-exceeded/{name}", bytes(BLOCK_BYTES), parents=True)
-    store.set_quota("/statfs-exceeded", bytes_max=1, files_max=1)
+    store.admin.quotas.set("/statfs-exceeded", bytes_max=1, files_max=1)
     assert await statfs(store, "/statfs-exceeded") == (1, 0, 0, 1, 0)
 
 
 async def test_no_more_is_available_than_the_cluster_has(store: Client) -> None:
     store.mkdir("/statfs-huge")
-    store.set_quota("/statfs-huge", bytes_max=2**52)
+    store.admin.quotas.set("/statfs-huge", bytes_max=2**52)
     total, free, available, _, _ = await statfs(store, "/statfs-huge")
     assert total == free == 2**52 // BLOCK_BYTES
     assert 0 < available < free

@@ -74,7 +74,7 @@ def test_rename_of_a_directory_publishes_its_open_files(shared: SharedDirectory)
 
 @pytest.mark.parametrize(("source", "target"), [("staging/file", "conf"), ("staging", "release")])
 def test_failed_save_fails_the_rename_and_keeps_the_target(shared: SharedDirectory, source: str, target: str) -> None:
-    shared.fs.set_quota(shared.path, bytes_max=10)
+    shared.fs.admin.quotas.set(shared.path, bytes_max=10)
     (shared.here / "staging").mkdir()
     descriptor = os.open(shared.here / "staging" / "file", os.O_WRONLY | os.O_CREAT)
     try:

@@ -138,7 +138,7 @@ def test_a_program_that_held_no_lock_is_not_fenced(pair: FreezableMountPair) -> 
 
 def test_changes_that_fail_at_close_do_not_outlive_their_lock(pair: FreezableMountPair) -> None:
     """If they were saved later, they would overwrite the next holder's changes."""
-    pair.fs.set_quota(f"/{pair.here.name}", bytes_max=100)
+    pair.fs.admin.quotas.set(f"/{pair.here.name}", bytes_max=100)
     with (pair.here / "file").open("rb") as reader:
         file = os.open(pair.here / "file", os.O_RDWR)
         fcntl.lockf(file, fcntl.LOCK_EX)
@@ -147,7 +147,7 @@ def test_changes_that_fail_at_close_do_not_outlive_their_lock(pair: FreezableMou
         with (pair.there / "file").open("r+b") as other:
             fcntl.lockf(other, fcntl.LOCK_EX)
             other.write(b"theirs")
-        pair.fs.set_quota(f"/{pair.here.name}", bytes_max=10_000)
+        pair.fs.admin.quotas.set(f"/{pair.here.name}", bytes_max=10_000)
         result_or_errno(lambda: os.fsync(reader.fileno()))
     assert (pair.there / "file").read_bytes() == b"theirs"
 

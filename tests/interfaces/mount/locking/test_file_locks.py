@@ -171,7 +171,7 @@ def test_sqlite_writers_on_two_machines_lose_no_rows(place: SharedDirectory) -> 
 
 
 def applied_log_index(place: SharedDirectory) -> int:
-    return place.fs.cluster_status().members[0].applied_index
+    return place.fs.admin.cluster.status().members[0].applied_index
 
 
 def test_delegated_locks_need_no_raft_entries(place: SharedDirectory) -> None:

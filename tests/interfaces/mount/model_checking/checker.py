@@ -96,7 +96,9 @@ _ALL_KINDS: Final = (*CHECK_KINDS, "frozen")
 
 
 def main(argv: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.interfaces.mount.model_checking.checker", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.interfaces.mount.model_checking.checker", description=__doc__
+    )
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, help="try only this one, for as long")
     parser.add_argument("--kind", choices=_ALL_KINDS, action="append", help="(default: all)")

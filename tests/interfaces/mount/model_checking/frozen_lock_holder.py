@@ -46,10 +46,10 @@ LOCK_FUNCTIONS: Final[dict[str, Callable[[int], None]]] = {
 
 def revoke_lease(fs: Client, mounted: MountProcess) -> None:
     """Release a mount's lease without its knowledge, as if it had expired while the machine was suspended."""
-    for lease in fs.lease_list():
+    for lease in fs.leases.list():
         if lease.holder.endswith(f"mount {mounted.process.pid}"):
             with suppress(NotFound):
-                fs.lease_release(lease.name)
+                fs.leases.release(lease.name)
 
 
 def force_new_lease(folder: Path) -> None:

@@ -22,7 +22,7 @@ USER_SECRET = "the-secret-of-a-user"
 @pytest.fixture(scope="module")
 def gateway(endpoint: Endpoint) -> Iterator[tuple[Endpoint, AccessKeyCache]]:
     keys = AccessKeyCache(
-        Options(endpoint.fs.options.endpoints, token=endpoint.fs.token_create("outdated", ["admin:/"]))
+        Options(endpoint.fs.options.endpoints, token=endpoint.fs.admin.tokens.create("outdated", ["admin:/"]))
     )
     server = S3Server(S3Config("127.0.0.1:0"), keys)
     thread = EventLoopThread()
@@ -54,12 +54,12 @@ def test_no_operation_succeeds_or_reveals_anything(gateway, s3: Any, bucket: str
     for key in ("k", "d/", f"d/{SECRET}"):
         s3.put_object(Bucket=bucket, Key=key, Metadata={SECRET: SECRET}, Tagging=f"{SECRET}=1")
     upload = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
-    fs.user_set(bucket, secret=USER_SECRET, policies=["readwrite"])
+    fs.admin.users.set(bucket, secret=USER_SECRET, policies=["readwrite"])
     demoted = demoted_client(gateway, bucket)
     if change == "is deleted":
-        fs.token_revoke(bucket)
+        fs.admin.tokens.revoke(bucket)
     else:
-        fs.user_set(bucket, policies=[])
+        fs.admin.users.set(bucket, policies=[])
 
     revision = fs.revision()
     for key in ("k", "d/", "missing"):
@@ -74,7 +74,7 @@ def test_change_that_only_the_gateway_forbids_waits_for_the_current_grants(gatew
     """The nodes cannot tell the deletion of tags from any other change of them."""
     fs = gateway[0].fs
     s3.put_object(Bucket=bucket, Key="k", Tagging="a=1")
-    secret = fs.token_create(bucket, [f"get,tag:/{bucket}"], s3=True)
+    secret = fs.admin.tokens.create(bucket, [f"get,tag:/{bucket}"], s3=True)
     demoted = demoted_client(gateway, bucket, secret)
     with pytest.raises(ClientError, match="AccessDenied"):
         demoted.delete_object_tagging(Bucket=bucket, Key="k")
@@ -83,9 +83,9 @@ def test_change_that_only_the_gateway_forbids_waits_for_the_current_grants(gatew
 
 def test_grant_that_was_added_applies_to_the_next_request(gateway, bucket: str) -> None:
     endpoint, _ = gateway
-    endpoint.fs.user_set(bucket, secret=USER_SECRET, policies=["writeonly"])
+    endpoint.fs.admin.users.set(bucket, secret=USER_SECRET, policies=["writeonly"])
     s3 = endpoint.client(bucket, USER_SECRET)
     with pytest.raises(ClientError, match="AccessDenied"):
         s3.list_objects_v2(Bucket=bucket)
-    endpoint.fs.user_set(bucket, policies=["readwrite"])
+    endpoint.fs.admin.users.set(bucket, policies=["readwrite"])
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0

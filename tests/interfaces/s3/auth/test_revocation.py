@@ -55,14 +55,14 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
             thread.run(one.__aenter__())
             stack.callback(lambda one=one: thread.run(one.__aexit__(None, None, None)))
         fs = stack.enter_context(Client(node.url, token=token))
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             pass
         fs.write("/bucket/k", b"kept", parents=True)
         yield GatewayPair(Endpoint(server.url, fs, "", ""), server, server, root)
 
 
 def new_key(ways: GatewayPair, name: str, expires_s: float | None = None) -> Endpoint:
-    secret = ways.endpoint.fs.token_create(name, ["writer:/"], s3=True, expires_s=expires_s)
+    secret = ways.endpoint.fs.admin.tokens.create(name, ["writer:/"], s3=True, expires_s=expires_s)
     return ways.endpoint._replace(key=name, secret=secret)
 
 
@@ -73,7 +73,7 @@ def test_revoked_key_is_rejected_by_every_operation(ways: GatewayPair) -> None:
     upload = s3.create_multipart_upload(Bucket="bucket", Key="k")["UploadId"]
     form = s3.generate_presigned_post("bucket", "k")
     old_url = s3.generate_presigned_url("get_object", {"Bucket": "bucket", "Key": "k"})
-    key.fs.token_revoke("every")
+    key.fs.admin.tokens.revoke("every")
     assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("f", b"x")}).status == 403
     assert urllib3.request("GET", old_url).status == 403
     assert {
@@ -90,7 +90,7 @@ def test_revoked_key_is_rejected_on_the_fast_path(ways: GatewayPair, url: bool) 
     assert ways.via_fast_path(partial(bytes, request)).endswith(b"kept")
     with ThreadPoolExecutor(4) as pool:  # reads of the secret are in flight while the key is revoked
         earlier = [pool.submit(exchange, key.url, request) for _ in range(20)]
-        key.fs.token_revoke("fast")
+        key.fs.admin.tokens.revoke("fast")
         assert b"InvalidAccessKeyId" in exchange(key.url, request)
     assert {one.result().split()[1] for one in earlier} <= {b"200", b"403"}
 
@@ -103,7 +103,7 @@ def test_expired_key_is_rejected(ways: GatewayPair) -> None:
 def test_replaced_key_works_immediately_and_its_old_secret_does_not(ways: GatewayPair) -> None:
     old = new_key(ways, "replaced")
     assert exchange(old.url, signed(old, "/bucket/k")).endswith(b"kept")
-    old.fs.token_revoke("replaced")
+    old.fs.admin.tokens.revoke("replaced")
     new = new_key(ways, "replaced")
     assert exchange(new.url, signed(new, "/bucket/k")).endswith(b"kept")
     assert exchange(old.url, signed(old, "/bucket/k")).startswith(b"HTTP/1.1 403 ")
@@ -122,26 +122,26 @@ def test_secret_is_not_read_for_each_request(ways: GatewayPair) -> None:
 @without_access_control
 def test_key_has_no_permissions_or_limits_without_access_control(ways: GatewayPair) -> None:
     fs = ways.endpoint.fs
-    secret = fs.token_create("narrow", ["reader:/other"], s3=True, expires_s=3600, requests_per_s=1)
+    secret = fs.admin.tokens.create("narrow", ["reader:/other"], s3=True, expires_s=3600, requests_per_s=1)
     s3 = ways.endpoint._replace(key="narrow", secret=secret).client()
     for _ in range(5):
         s3.put_object(Bucket="bucket", Key="published", Body=b"x", ACL="public-read")
     s3.put_bucket_acl(Bucket="bucket", ACL="public-read")
-    assert [share.expires_ms for share in fs.shares()] == [None]
+    assert [share.expires_ms for share in fs.shares.list()] == [None]
     s3.put_bucket_acl(Bucket="bucket", ACL="private")
 
 
 def test_anonymous_writes_end_with_the_setting(ways: GatewayPair) -> None:
     fs = ways.endpoint.fs
-    fs.cluster_configure({"allow_anonymous_writes": 1})
-    fs.set_bucket_policy("bucket", policy("bucket", {"in/*": ["PutObject"]}))
+    fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
+    fs.buckets.set_policy("bucket", policy("bucket", {"in/*": ["PutObject"]}))
     url = f"{ways.endpoint.url}/bucket/in/anonymous"
     assert urllib3.request("PUT", url, body=b"first").status == 200
     assert urllib3.request("PUT", url, headers={"x-amz-copy-source": "bucket/k"}).status == 403
-    fs.cluster_configure({"allow_anonymous_writes": 0})
+    fs.admin.cluster.set_settings({"allow_anonymous_writes": 0})
     assert urllib3.request("PUT", url, body=b"second").status == 403
     assert fs.read("/bucket/in/anonymous") == b"first"
-    fs.set_bucket_policy("bucket", None)
+    fs.buckets.set_policy("bucket", None)
     fs.remove("/bucket/in", recursive=True)
 
 
@@ -149,12 +149,12 @@ def test_anonymous_writes_end_with_the_setting(ways: GatewayPair) -> None:
 def test_actions_and_policies_apply_without_access_control(ways: GatewayPair) -> None:
     url, fs = ways.endpoint.url, ways.endpoint.fs
     reading = iam_policies.policy(iam_policies.allow("GetObject", "bucket/*"))
-    fs.user_set("user", secret="user-secret", policies=["readonly"])
-    with_role = Key(url, "role", fs.token_create("role", ["reader:/"], s3=True))
+    fs.admin.users.set("user", secret="user-secret", policies=["readonly"])
+    with_role = Key(url, "role", fs.admin.tokens.create("role", ["reader:/"], s3=True))
     restricted = [
-        Key(url, "actions", fs.token_create("actions", ["get:/bucket"], s3=True)),
+        Key(url, "actions", fs.admin.tokens.create("actions", ["get:/bucket"], s3=True)),
         Key(url, "user", "user-secret"),
-        Key(url, "parent", fs.token_create("parent", ["admin:/"], s3=True)).assume_role(reading),
+        Key(url, "parent", fs.admin.tokens.create("parent", ["admin:/"], s3=True)).assume_role(reading),
     ]
     for key in restricted * 2:  # the second time, the gateway has cached the key
         key.must("GET", "/bucket/k")

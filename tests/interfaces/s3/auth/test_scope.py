@@ -64,7 +64,7 @@ def test_responses_reveal_nothing_outside_the_scope_of_a_key(endpoint: Endpoint,
     s3.put_object(Bucket=bucket, Key="mine/k")
     before = fs.stat(f"/{bucket}/other/k")
     name = f"scoped-{bucket}"
-    scoped = endpoint.client(name, fs.token_create(name, [f"writer:/{bucket}/mine"], s3=True))
+    scoped = endpoint.client(name, fs.admin.tokens.create(name, [f"writer:/{bucket}/mine"], s3=True))
     successes = set()
     for key in ("mine/k", "mine", "other/k", "other/", "other"):
         for operation, status, text in call_all_operations(scoped, bucket, key, upload):

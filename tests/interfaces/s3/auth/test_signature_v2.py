@@ -32,7 +32,7 @@ async def test_example_of_the_aws_reference_is_accepted() -> None:
 
 
 def test_client_works_with_the_permissions_of_its_key(endpoint: Endpoint, bucket: str) -> None:
-    secret = endpoint.fs.token_create("version-2", [f"writer:/{bucket}"], s3=True)
+    secret = endpoint.fs.admin.tokens.create("version-2", [f"writer:/{bucket}"], s3=True)
     s3 = endpoint.client("version-2", secret, signature_version="s3")
     which = {"Bucket": bucket, "Key": "ä b+c"}
     s3.put_object(**which, Body=b"x", ContentType="a/b", Metadata={"a": "b"})
@@ -46,7 +46,7 @@ def test_client_works_with_the_permissions_of_its_key(endpoint: Endpoint, bucket
     assert error_code(s3.create_bucket, Bucket=f"{bucket}-other") == "AccessDenied"
     wrong = endpoint.client("version-2", "wrong", signature_version="s3")
     assert error_code(wrong.list_objects, Bucket=bucket) == "SignatureDoesNotMatch"
-    endpoint.fs.token_revoke("version-2")
+    endpoint.fs.admin.tokens.revoke("version-2")
     assert error_code(s3.list_objects, Bucket=bucket) == "InvalidAccessKeyId"
 
 

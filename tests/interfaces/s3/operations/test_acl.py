@@ -122,14 +122,14 @@ def test_object_is_public_until_it_is_overwritten(endpoint: Endpoint, s3: Any, e
     form = s3.generate_presigned_post(**target, Fields={"acl": "public-read"}, Conditions=[{"acl": "public-read"}])
     assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("k", b"5")}).status == 204
     assert is_public()
-    assert [share for share in endpoint.fs.shares() if share.path.startswith(f"/{bucket}/")] == []
+    assert [share for share in endpoint.fs.shares.list() if share.path.startswith(f"/{bucket}/")] == []
 
 
 def test_private_also_removes_the_share_of_an_earlier_release(
     endpoint: Endpoint, s3: Any, everybody: Any, bucket: str
 ) -> None:
     entry = endpoint.fs.write(f"/{bucket}/k", b"x", public=True)
-    endpoint.fs.share(entry.path, public=True, revision=entry.contents_revision)
+    endpoint.fs.shares.create(entry.path, public=True, revision=entry.contents_revision)
     s3.put_object_acl(Bucket=bucket, Key="k", ACL="private")
     assert error_code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
 
@@ -155,7 +155,7 @@ def test_public_directory_key_exposes_only_itself(endpoint: Endpoint, s3: Any, e
 def test_version_made_private_stays_private_when_it_becomes_current_again(
     endpoint: Endpoint, everybody: Any, bucket: str
 ) -> None:
-    s3 = endpoint.client("acl-writer", endpoint.fs.token_create("acl-writer", [f"writer:/{bucket}"], s3=True))
+    s3 = endpoint.client("acl-writer", endpoint.fs.admin.tokens.create("acl-writer", [f"writer:/{bucket}"], s3=True))
     target = {"Bucket": bucket, "Key": "k"}
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     first, second, third = (
@@ -201,7 +201,9 @@ def test_deleting_the_ownership_controls_restores_the_default(s3: Any, bucket: s
 
 def test_read_only_key_cannot_make_a_bucket_public(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k")
-    reader = endpoint.client("acl-reader", endpoint.fs.token_create("acl-reader", [f"reader:/{bucket}"], s3=True))
+    reader = endpoint.client(
+        "acl-reader", endpoint.fs.admin.tokens.create("acl-reader", [f"reader:/{bucket}"], s3=True)
+    )
     assert error_code(reader.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessDenied"
     assert permissions(reader.get_object_acl(Bucket=bucket, Key="k")) == [OWNER_GRANT]
 
@@ -215,7 +217,7 @@ def test_without_access_control_unsigned_requests_read_only_public_paths() -> No
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
         for path in ("/open/k", "/closed/k"):
             fs.write(path, b"x", parents=True)
-        fs.share("/open", public=True)
+        fs.shares.create("/open", public=True)
         fs.write("/closed/flagged", b"y", public=True)
         thread = EventLoopThread()
         server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.url,))))
@@ -225,7 +227,7 @@ def test_without_access_control_unsigned_requests_read_only_public_paths() -> No
             assert everybody.get_object(Bucket="open", Key="k")["Body"].read() == b"x"
             assert error_code(everybody.get_object, Bucket="closed", Key="k") in DENIED
             assert everybody.get_object(Bucket="closed", Key="flagged")["Body"].read() == b"y"
-            fs.cluster_configure({"ignore_public_acls": 1})
+            fs.admin.cluster.set_settings({"ignore_public_acls": 1})
             assert error_code(everybody.get_object, Bucket="closed", Key="flagged") in DENIED
             assert error_code(everybody.get_object, Bucket="open", Key="k") in DENIED
         finally:

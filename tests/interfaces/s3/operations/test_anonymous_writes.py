@@ -41,17 +41,17 @@ def outcome(call: Any, **arguments: Any) -> str:
 
 @pytest.fixture
 def anyone(endpoint: Endpoint) -> Iterator[Any]:
-    endpoint.fs.cluster_configure({"allow_anonymous_writes": 1})
+    endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
     yield endpoint.client(signature_version=UNSIGNED)
-    endpoint.fs.cluster_configure({"allow_anonymous_writes": None})
+    endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": None})
 
 
 def test_the_rejection_names_the_setting(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     with pytest.raises(ClientError, match="allow_anonymous_writes=1"):
         s3.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, {"*": UPLOAD}))
     with pytest.raises(errors.Forbidden, match="allow_anonymous_writes=1"):
-        endpoint.fs.set_bucket_policy(bucket, policy(bucket, {"*": UPLOAD}))
-    assert endpoint.fs.bucket_policy(bucket) is None
+        endpoint.fs.buckets.set_policy(bucket, policy(bucket, {"*": UPLOAD}))
+    assert endpoint.fs.buckets.show_policy(bucket) is None
 
 
 def test_an_uploader_writes_and_deletes_but_cannot_read(endpoint: Endpoint, s3: Any, anyone: Any, bucket: str) -> None:
@@ -59,11 +59,11 @@ def test_an_uploader_writes_and_deletes_but_cannot_read(endpoint: Endpoint, s3: 
     s3.put_bucket_policy(Bucket=bucket, Policy=document)
     assert s3.get_bucket_policy(Bucket=bucket)["Policy"] == document
     assert s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"]
-    assert endpoint.fs.bucket(bucket).is_public
+    assert endpoint.fs.buckets.show(bucket).is_public
     for key, data in (("a", b"small"), ("deep/er/b", bytes(100_000)), ("folder/", b"")):
         anyone.put_object(Bucket=bucket, Key=key, Body=data)
         assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == data
-    assert endpoint.fs.history(f"/{bucket}/a").versions[0].author.id == "system:anonymous"
+    assert endpoint.fs.history.list(f"/{bucket}/a").versions[0].author.id == "system:anonymous"
 
     upload = {"Bucket": bucket, "Key": "parts"}
     upload["UploadId"] = anyone.create_multipart_upload(**upload)["UploadId"]
@@ -129,9 +129,9 @@ def test_writes_stop_at_once(endpoint: Endpoint, s3: Any, anyone: Any, bucket: s
     document = policy(bucket, {"*": UPLOAD})
     s3.put_bucket_policy(Bucket=bucket, Policy=document)
     assert put() == "ok"
-    endpoint.fs.cluster_configure({"allow_anonymous_writes": 0})
-    assert (put(), endpoint.fs.bucket(bucket).is_public) == ("AccessDenied", False)
-    endpoint.fs.cluster_configure({"allow_anonymous_writes": 1})
+    endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": 0})
+    assert (put(), endpoint.fs.buckets.show(bucket).is_public) == ("AccessDenied", False)
+    endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
     assert put() == "ok"
     block = {"RestrictPublicBuckets": True, "BlockPublicPolicy": True}
     s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=block)
@@ -144,7 +144,7 @@ def test_writes_stop_at_once(endpoint: Endpoint, s3: Any, anyone: Any, bucket: s
 
 def test_the_nodes_enforce_the_policy(endpoint: Endpoint, anyone: Any, bucket: str) -> None:
     fs = endpoint.fs
-    fs.set_bucket_policy(bucket, policy(bucket, {"in*": ["PutObject"], "dir/*": ["PutObject"]}))
+    fs.buckets.set_policy(bucket, policy(bucket, {"in*": ["PutObject"], "dir/*": ["PutObject"]}))
 
     def put(key: str, authorization: str | None) -> int:
         headers = {} if authorization is None else {"Authorization": authorization}
@@ -153,16 +153,16 @@ def test_the_nodes_enforce_the_policy(endpoint: Endpoint, anyone: Any, bucket: s
     url = fs.options.endpoints[0]
     as_gateway = f"Raftfs-Anonymous {bucket} {fs.options.token}"
     assert [put(key, as_gateway) for key in ("inbox", "other", "dir")] == [201, 403, 403]
-    reader = fs.token_create(f"{bucket}-reader", ["reader:/"])
+    reader = fs.admin.tokens.create(f"{bucket}-reader", ["reader:/"])
     for authorization in (None, f"Raftfs-Anonymous {bucket}", f"Raftfs-Anonymous {bucket} {reader}"):
         assert put("inbox", authorization) == 401
 
 
 def test_nobody_publishes_writes_that_they_cannot_make(endpoint: Endpoint, anyone: Any, bucket: str) -> None:
-    token = endpoint.fs.token_create(f"{bucket}-publisher", [f"reader,publish,put:/{bucket}"])
+    token = endpoint.fs.admin.tokens.create(f"{bucket}-publisher", [f"reader,publish,put:/{bucket}"])
     with Client(endpoint.fs.options.endpoints, token=token) as publisher:
         with pytest.raises(errors.Forbidden, match="delete"):
-            publisher.set_bucket_policy(bucket, policy(bucket, {"*": ["PutObject", "DeleteObject"]}))
+            publisher.buckets.set_policy(bucket, policy(bucket, {"*": ["PutObject", "DeleteObject"]}))
         with pytest.raises(errors.InvalidRequest, match="statement 1: writes to the single key"):
-            publisher.set_bucket_policy(bucket, policy(bucket, {"one": ["PutObject"]}))
-        publisher.set_bucket_policy(bucket, policy(bucket, {"*": ["PutObject"]}))
+            publisher.buckets.set_policy(bucket, policy(bucket, {"one": ["PutObject"]}))
+        publisher.buckets.set_policy(bucket, policy(bucket, {"*": ["PutObject"]}))

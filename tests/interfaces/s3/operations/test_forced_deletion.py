@@ -100,7 +100,7 @@ def test_new_bucket_lacks_the_versions_of_a_deleted_one(endpoint: Endpoint, s3: 
             s3.get_object(Bucket=bucket, Key="k", VersionId=version)
     s3.delete_object(Bucket=bucket, Key="k", VersionId=s3.put_object(Bucket=bucket, Key="k")["VersionId"])
     assert listed_keys(s3, bucket) == set()
-    endpoint.fs.delete_bucket(bucket)  # it counts as empty
+    endpoint.fs.buckets.delete(bucket)  # it counts as empty
 
 
 def test_nothing_is_deleted_under_object_lock(s3: Any) -> None:
@@ -132,7 +132,7 @@ def test_nothing_is_deleted_without_permission_or_by_an_ambiguous_request(
     version = s3.put_object(Bucket=bucket, Key="d/k")["VersionId"]
     for number, grant in enumerate([f"reader,put,delete,delete-bucket:/{bucket}", f"writer:/{bucket}/d/other"]):
         name = f"{bucket}-{number}"
-        restricted = endpoint.client(name, endpoint.fs.token_create(name, [grant], s3=True))
+        restricted = endpoint.client(name, endpoint.fs.admin.tokens.create(name, [grant], s3=True))
         for key in (None, "d", "d/", "d/k"):
             with pytest.raises(ClientError, match="AccessDenied"):
                 force_delete(restricted, bucket, key)

@@ -45,7 +45,7 @@ def use_format_6(s3: Any, marker: str, third: str, first: str) -> None:
 
 async def test_decimal_ids_keep_working_after_the_switch(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1, version=5) as cluster, AsyncClient(cluster.urls[0]) as fs:
-        secret = await fs.token_create("everything", ["admin:/"], s3=True)
+        secret = await fs.admin.tokens.create("everything", ["admin:/"], s3=True)
         async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.urls[0],)))) as server:
             with Client(cluster.urls[0]) as blocking:
                 s3 = Endpoint(server.url, blocking, "everything", secret).client()

@@ -137,12 +137,12 @@ def test_misspelt_filter_does_not_select_the_whole_bucket(endpoint: Endpoint, bu
     document = f"<LifecycleConfiguration>{content}</LifecycleConfiguration>".encode()
     response = exchange(endpoint.url, write((endpoint.key, endpoint.secret), f"/{bucket}?lifecycle=", document))
     assert re.search(rb"<Code>(NotImplemented|MalformedXML)<", response), response
-    assert endpoint.fs.lifecycle(f"/{bucket}").rules == []
+    assert endpoint.fs.admin.lifecycle.show(f"/{bucket}").rules == []
 
 
 def test_reader_cannot_change_the_rules(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     put_rules(s3, bucket, only := rule(Prefix="a", **ONE_DAY))
-    reader = endpoint.client(bucket, endpoint.fs.token_create(bucket, [f"reader:/{bucket}"], s3=True))
+    reader = endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"reader:/{bucket}"], s3=True))
     assert failure(put_rules, reader, bucket, rule(**ONE_DAY))[1] == "AccessDenied"
     assert failure(reader.delete_bucket_lifecycle, Bucket=bucket)[1] == "AccessDenied"
     assert get_rules(reader, bucket) == [only]
@@ -153,15 +153,18 @@ def test_rules_that_s3_cannot_express_survive_a_round_trip(endpoint: Endpoint, s
         LifecycleRule(id="short", prefix="t", expire_s=5400, noncurrent_s=DAY_S + 1),
         LifecycleRule(id="noon", expire_at_ms=round(FUTURE.timestamp() - DAY_S / 2) * 1000),
     ]
-    endpoint.fs.set_lifecycle(f"/{bucket}", exact)
+    endpoint.fs.admin.lifecycle.set(f"/{bucket}", exact)
     short, noon = get_rules(s3, bucket)
     assert (short["ID"], short["Expiration"]) == ("short (exactly: expire 90m, history 86401s)", {"Days": 1})
     assert noon["Expiration"] == {"Date": FUTURE}
     put_rules(s3, bucket, short, noon | {"Status": "Disabled"}, rule(**ONE_DAY))
-    assert endpoint.fs.lifecycle(f"/{bucket}").rules[:2] == [exact[0], exact[1].model_copy(update={"enabled": False})]
+    assert endpoint.fs.admin.lifecycle.show(f"/{bucket}").rules[:2] == [
+        exact[0],
+        exact[1].model_copy(update={"enabled": False}),
+    ]
     assert "raftfs lifecycle set" in failure(put_rules, s3, bucket, short | {"Expiration": {"Days": 2}})[2]
     put_rules(s3, bucket, short | {"ID": "short"})
-    assert [one.expire_s for one in endpoint.fs.lifecycle(f"/{bucket}").rules] == [DAY_S]
+    assert [one.expire_s for one in endpoint.fs.admin.lifecycle.show(f"/{bucket}").rules] == [DAY_S]
 
 
 def expiration(response: Any, days: int, id: str) -> str:
@@ -202,7 +205,9 @@ def test_fast_paths_send_the_header_and_rules_are_fetched_once(ways: GatewayPair
     before = ways.node_request_count("lifecycle")
     assert b"x-amz-expiration" not in ways.via_fast_path(put)
     assert ways.node_request_count("lifecycle") == before
-    endpoint.fs.set_lifecycle(f"/{bucket}", [LifecycleRule(id="r", expire_at_ms=round(FUTURE.timestamp() * 1000))])
+    endpoint.fs.admin.lifecycle.set(
+        f"/{bucket}", [LifecycleRule(id="r", expire_at_ms=round(FUTURE.timestamp() * 1000))]
+    )
     header = b'\r\nx-amz-expiration: expiry-date="Sun, 01 Jan 2130 00:00:00 GMT", rule-id="r"\r\n'
     wait_until("the gateway knows the rule", lambda: header in ways.via_fast_path(put))
     for method in ("GET", "HEAD"):
@@ -262,9 +267,9 @@ def test_deleting_the_configuration_reports_the_rules_of_subdirectories(
     fs = endpoint.fs
     fs.mkdir(f"/{bucket}/logs")
     for path in (f"/{bucket}", f"/{bucket}/logs"):
-        fs.set_lifecycle(path, [LifecycleRule(id="old", expire_s=DAY_S)])
+        fs.admin.lifecycle.set(path, [LifecycleRule(id="old", expire_s=DAY_S)])
     with pytest.raises(ClientError, match=f"InvalidBucketState.*/{bucket}/logs still delete objects"):
         s3.delete_bucket_lifecycle(Bucket=bucket)
-    assert fs.lifecycle(f"/{bucket}").rules == []
-    fs.set_lifecycle(f"/{bucket}/logs", [LifecycleRule(id="old", expire_s=DAY_S, enabled=False)])
+    assert fs.admin.lifecycle.show(f"/{bucket}").rules == []
+    fs.admin.lifecycle.set(f"/{bucket}/logs", [LifecycleRule(id="old", expire_s=DAY_S, enabled=False)])
     s3.delete_bucket_lifecycle(Bucket=bucket)

@@ -36,7 +36,7 @@ def take(records: Iterator[Any], count: int, *fields: str) -> list[tuple[Any, ..
 
 
 def with_key(endpoint: Endpoint, name: str, *grants: str) -> Endpoint:
-    return endpoint._replace(key=name, secret=endpoint.fs.token_create(name, list(grants), s3=True))
+    return endpoint._replace(key=name, secret=endpoint.fs.admin.tokens.create(name, list(grants), s3=True))
 
 
 def test_listener_gets_the_matching_changes_of_all_interfaces(endpoint: Endpoint, s3: Any, bucket: str) -> None:
@@ -59,7 +59,7 @@ def test_listener_for_all_buckets_sees_them_come_and_go(endpoint: Endpoint, s3: 
     with listening(endpoint, None, CREATED, "s3:BucketCreated:*", "s3:BucketRemoved:*") as records:
         s3.create_bucket(Bucket="comes-and-goes")
         s3.put_object(Bucket="comes-and-goes", Key="k")
-        endpoint.fs.delete_bucket("comes-and-goes", force=True)
+        endpoint.fs.buckets.delete("comes-and-goes", force=True)
         assert take(records, 3) == [("s3:BucketCreated:*", ""), (PUT, "k"), ("s3:BucketRemoved:*", "")]
 
 
@@ -72,7 +72,7 @@ def test_listener_sees_only_what_its_key_may_read_until_it_is_revoked(endpoint: 
         readable = (PUT, "open/k", 1, {"content-type": "a/b"})
         assert take(records, 1, "size", "userMetadata") == [readable]
         assert take(names, 2, "size", "userMetadata") == [(PUT, "secret/k", 1, None), readable]
-        endpoint.fs.token_revoke("listener")
+        endpoint.fs.admin.tokens.revoke("listener")
         s3.put_object(Bucket=bucket, Key="open/later")
         with pytest.raises(urllib3.exceptions.ProtocolError):
             next(records)
@@ -88,7 +88,7 @@ def test_invalid_requests_get_errors(endpoint: Endpoint, bucket: str) -> None:
     ]:
         with pytest.raises(S3Error, match=error), listening(sender, name, event):
             pass
-    endpoint.fs.share(f"/{bucket}", public=True)
+    endpoint.fs.shares.create(f"/{bucket}", public=True)
     assert urllib3.request("GET", f"{endpoint.url}/{bucket}?events={CREATED}").status == 403
 
 

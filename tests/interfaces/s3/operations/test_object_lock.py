@@ -57,7 +57,7 @@ def empty_and_delete(s3: Any, bucket: str) -> None:
 
 
 def writer_of(endpoint: Endpoint, bucket: str) -> Any:
-    return endpoint.client(bucket, endpoint.fs.token_create(bucket, [f"writer:/{bucket}"], s3=True))
+    return endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"writer:/{bucket}"], s3=True))
 
 
 @pytest.fixture
@@ -246,7 +246,7 @@ def test_an_ended_retention_blocks_neither_deletion_nor_the_completion_of_an_upl
 
 def test_a_renamed_file_does_not_hide_a_locked_null_version(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     first, _ = (endpoint.fs.write(f"/{bucket}/{key}", key.encode()) for key in ("k", "other"))
-    endpoint.fs.set_object_lock_config(f"/{bucket}")
+    endpoint.fs.admin.retention.enable(f"/{bucket}")
     null = {"Bucket": bucket, "Key": "k", "VersionId": "null"}
     s3.put_object_retention(**null, **retention("GOVERNANCE", LATE))
     s3.put_object_tagging(**null, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})

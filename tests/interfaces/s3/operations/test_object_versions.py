@@ -257,7 +257,7 @@ def test_versions_follow_remove_undelete_and_rename_by_other_clients(
     endpoint.fs.remove(path)
     ((_, marker, is_latest), _) = list_history(s3, versioned)
     assert (marker[0], is_latest) == ("-", True)
-    endpoint.fs.undelete(path)
+    endpoint.fs.trash.restore(path)
     assert list_history(s3, versioned) == [("k", marker, False), ("k", first, True)]
     endpoint.fs.rename(path, f"/{versioned}/moved")
     assert s3.head_object(Bucket=versioned, Key="moved")["VersionId"] == first

@@ -153,7 +153,7 @@ def test_null_version_of_an_unversioned_object_can_be_copied(s3, bucket):
 
 
 def test_access_key_is_limited_to_the_permissions_of_its_token(endpoint: Endpoint, s3: Any, bucket: str) -> None:
-    secret = endpoint.fs.token_create(f"of-{bucket}", [f"writer:/{bucket}/mine"], s3=True)
+    secret = endpoint.fs.admin.tokens.create(f"of-{bucket}", [f"writer:/{bucket}/mine"], s3=True)
     limited = endpoint.client(f"of-{bucket}", secret)
     limited.put_object(Bucket=bucket, Key="mine/x/y", Body=b"1")
     assert [found["Key"] for found in limited.list_objects(Bucket=bucket, Prefix="mine/")["Contents"]] == ["mine/x/y"]
@@ -162,14 +162,16 @@ def test_access_key_is_limited_to_the_permissions_of_its_token(endpoint: Endpoin
     shown = limited.list_objects(Bucket=bucket, Delimiter="/")
     assert ("Contents" in shown, shown["CommonPrefixes"]) == (False, [{"Prefix": "mine/"}]), "the way to it alone"
     assert bucket in [found["Name"] for found in limited.list_buckets()["Buckets"]]
-    secret = endpoint.fs.token_create(f"to-make-{bucket}", [f"writer:/{bucket}-more", f"reader:/{bucket}"], s3=True)
+    secret = endpoint.fs.admin.tokens.create(
+        f"to-make-{bucket}", [f"writer:/{bucket}-more", f"reader:/{bucket}"], s3=True
+    )
     maker = endpoint.client(f"to-make-{bucket}", secret)
     for _ in range(2):
         maker.create_bucket(Bucket=f"{bucket}-more")
         assert error_code(maker.create_bucket, Bucket=bucket) == "AccessDenied"
     assert error_code(endpoint.client(secret="wrong").list_buckets) == "SignatureDoesNotMatch"
     assert error_code(endpoint.client("nobody").list_buckets) == "InvalidAccessKeyId"
-    endpoint.fs.token_revoke(f"of-{bucket}")
+    endpoint.fs.admin.tokens.revoke(f"of-{bucket}")
     assert error_code(limited.get_object, Bucket=bucket, Key="mine/x/y") == "InvalidAccessKeyId"
 
 
@@ -202,8 +204,8 @@ def test_object_of_one_chunk_takes_one_log_entry(s3: Any, bucket: str, endpoint:
     s3.put_object(Bucket=bucket, Key="new/first", Body=(first := os.urandom(size)))  # also creates the directory
     entries = []
     for _ in range(3):  # background work may add an entry
-        before = endpoint.fs.cluster_status().applied_index
+        before = endpoint.fs.admin.cluster.status().applied_index
         s3.put_object(Bucket=bucket, Key="new/second", Body=(second := os.urandom(size)))
-        entries.append(endpoint.fs.cluster_status().applied_index - before)
+        entries.append(endpoint.fs.admin.cluster.status().applied_index - before)
     assert min(entries) == 1
     assert [endpoint.fs.read(f"/{bucket}/new/{name}") for name in ("first", "second")] == [first, second]

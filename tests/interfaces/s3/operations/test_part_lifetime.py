@@ -24,7 +24,7 @@ LARGE = 2 * limits.CHUNK_BYTES + 1000
 @pytest.fixture(scope="module")
 def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     for endpoint in run_endpoint(tmp_path_factory, collect_period_s=0.05):
-        endpoint.fs.cluster_configure({"history_age_s": 0})
+        endpoint.fs.admin.cluster.set_settings({"history_age_s": 0})
         yield endpoint
 
 

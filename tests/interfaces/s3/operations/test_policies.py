@@ -173,9 +173,9 @@ def test_acls_and_the_policy_are_independent(endpoint: Endpoint, s3: Any, filled
 
 
 def test_deleting_a_missing_policy_ends_the_acl(endpoint: Endpoint, s3: Any, filled: str) -> None:
-    secret = endpoint.fs.token_create(f"{filled}-publisher", [f"publish:/{filled}"], s3=True)
-    reader = endpoint.fs.token_create(f"{filled}-reader", [f"reader:/{filled}"], s3=True)
-    endpoint.fs.share(f"/{filled}", public=True)
+    secret = endpoint.fs.admin.tokens.create(f"{filled}-publisher", [f"publish:/{filled}"], s3=True)
+    reader = endpoint.fs.admin.tokens.create(f"{filled}-reader", [f"reader:/{filled}"], s3=True)
+    endpoint.fs.shares.create(f"/{filled}", public=True)
     assert error_code(endpoint.client(f"{filled}-reader", reader).delete_bucket_policy, Bucket=filled) == "AccessDenied"
     assert readable(endpoint, filled) == set(KEYS)
     endpoint.client(f"{filled}-publisher", secret).delete_bucket_policy(Bucket=filled)
@@ -184,12 +184,12 @@ def test_deleting_a_missing_policy_ends_the_acl(endpoint: Endpoint, s3: Any, fil
 
 def test_policy_status_agrees_with_the_other_interfaces(endpoint: Endpoint, s3: Any, filled: str) -> None:
     fs = endpoint.fs
-    fs.share("/", public=True, listing=False)
+    fs.shares.create("/", public=True, listing=False)
     try:
         assert (is_public(s3, filled), readable(endpoint, filled)) == (True, set(KEYS))
     finally:
-        fs.unshare("/")
-    fs.share(f"/{filled}/dir", public=True)
+        fs.shares.delete("/")
+    fs.shares.create(f"/{filled}/dir", public=True)
     s3.put_public_access_block(Bucket=filled, PublicAccessBlockConfiguration={"IgnorePublicAcls": True})
     assert (is_public(s3, filled), readable(endpoint, filled)) == (False, set())
 
@@ -198,23 +198,23 @@ def test_the_policy_shows_and_replaces_shares(endpoint: Endpoint, s3: Any, fille
     fs = endpoint.fs
     fs.mkdir(f"/{filled}-x")
     for path, listing in ((f"/{filled}/dir", True), (f"/{filled}/top", False), (f"/{filled}-x", False)):
-        fs.share(path, public=True, listing=listing)
+        fs.shares.create(path, public=True, listing=listing)
     before = readable(endpoint, filled), listable(endpoint, filled)
     s3.put_bucket_policy(Bucket=filled, Policy=s3.get_bucket_policy(Bucket=filled)["Policy"])  # as mc does
     assert (readable(endpoint, filled), listable(endpoint, filled)) == before
-    shares = [(one.path, one.policy) for one in fs.shares() if one.path.startswith((f"/{filled}/", f"/{filled}-"))]
+    shares = [(one.path, one.policy) for one in fs.shares.list() if one.path.startswith((f"/{filled}/", f"/{filled}-"))]
     assert shares == [(f"/{filled}-x", False)]
-    fs.share(f"/{filled}/dirx", public=True, expires_s=3600)
+    fs.shares.create(f"/{filled}/dirx", public=True, expires_s=3600)
     expiring = s3.get_bucket_policy(Bucket=filled)["Policy"]
     assert error_code(s3.put_bucket_policy, Bucket=filled, Policy=expiring) == "NotImplemented"
-    fs.unshare(f"/{filled}/dirx")
-    fs.unshare(f"/{filled}")
+    fs.shares.delete(f"/{filled}/dirx")
+    fs.shares.delete(f"/{filled}")
     assert error_code(s3.get_bucket_policy, Bucket=filled) == "NoSuchBucketPolicy"
     assert readable(endpoint, filled) == set()
 
 
 def test_a_share_without_listing_is_not_widened_by_an_acl(endpoint: Endpoint, s3: Any, filled: str) -> None:
-    endpoint.fs.share(f"/{filled}", public=True, listing=False)
+    endpoint.fs.shares.create(f"/{filled}", public=True, listing=False)
     s3.put_object(Bucket=filled, Key="top", ACL="private")
     assert error_code(s3.put_bucket_acl, Bucket=filled, ACL="public-read") == "InvalidRequest"
     assert (readable(endpoint, filled), listable(endpoint, filled)) == (set(KEYS), set())
@@ -233,7 +233,9 @@ def test_a_new_bucket_inherits_no_policy(endpoint: Endpoint, s3: Any, bucket: st
 
 def test_a_policy_needs_a_writer_of_the_bucket_and_ends_with_its_key(endpoint: Endpoint, filled: str) -> None:
     def client(name: str, grant: str) -> Any:
-        return endpoint.client(f"{filled}-{name}", endpoint.fs.token_create(f"{filled}-{name}", [grant], s3=True))
+        return endpoint.client(
+            f"{filled}-{name}", endpoint.fs.admin.tokens.create(f"{filled}-{name}", [grant], s3=True)
+        )
 
     writer, partial = client("writer", f"writer:/{filled}"), client("partial", f"writer:/{filled}/dir/sub")
     document = put_policy(writer, filled, allow("s3:GetObject", f"{filled}/*"))
@@ -242,15 +244,15 @@ def test_a_policy_needs_a_writer_of_the_bucket_and_ends_with_its_key(endpoint: E
         assert error_code(other.delete_bucket_policy, Bucket=filled) == "AccessDenied"
     assert [one["Key"] for one in partial.list_objects_v2(Bucket=filled)["Contents"]] == ["dir/sub/b"]
     partial.head_object(Bucket=filled, Key="top")
-    endpoint.fs.token_revoke(f"{filled}-writer", shares=True)
+    endpoint.fs.admin.tokens.revoke(f"{filled}-writer", shares=True)
     assert readable(endpoint, filled) == set()
 
 
 def test_a_policy_outlasts_the_rotation_of_its_key(endpoint: Endpoint, filled: str) -> None:
-    create_key = partial(endpoint.fs.token_create, filled, [f"writer:/{filled}"], s3=True, replace=True)
+    create_key = partial(endpoint.fs.admin.tokens.create, filled, [f"writer:/{filled}"], s3=True, replace=True)
     put_policy(endpoint.client(filled, create_key()), filled, allow("s3:GetObject", f"{filled}/top"))
     create_key()
-    endpoint.fs.token_revoke(filled)
+    endpoint.fs.admin.tokens.revoke(filled)
     assert readable(endpoint, filled) == {"top"}
 
 
@@ -261,21 +263,21 @@ def test_default_cors_origins_apply_to_buckets_without_rules(endpoint: Endpoint,
         return response.headers.get("Access-Control-Allow-Origin") == origin
 
     fs, origin = endpoint.fs, "https://app.example.org"
-    assert fs.cluster_cors() == []
+    assert fs.admin.cluster.cors() == []
     with pytest.raises(errors.InvalidRequest, match="not an origin"):
-        fs.set_cluster_cors([f"{origin}/"])
+        fs.admin.cluster.set_cors([f"{origin}/"])
     with (
-        Client(fs.options.endpoints, token=fs.token_create("cors", ["writer:/"])) as writer,
+        Client(fs.options.endpoints, token=fs.admin.tokens.create("cors", ["writer:/"])) as writer,
         pytest.raises(errors.Forbidden),
     ):
-        writer.set_cluster_cors(["*"])
+        writer.admin.cluster.set_cors(["*"])
     assert not allowed(origin)
-    fs.set_cluster_cors(["https://*.example.org"])
+    fs.admin.cluster.set_cors(["https://*.example.org"])
     try:
         assert allowed(origin)
-        fs.set_cluster_cors(["https://example.net"])
+        fs.admin.cluster.set_cors(["https://example.net"])
         assert not allowed(origin)
-        fs.set_cluster_cors(["https://*.example.org"])
+        fs.admin.cluster.set_cors(["https://*.example.org"])
         assert allowed(origin)
         assert (allowed(origin, ""), allowed("https://example.com")) == (True, False)
         response = urllib3.request("GET", f"{endpoint.url}/{bucket}/key", headers={"Origin": origin})
@@ -284,11 +286,11 @@ def test_default_cors_origins_apply_to_buckets_without_rules(endpoint: Endpoint,
         s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
         assert (allowed(origin), allowed("https://example.com")) == (False, True)
     finally:
-        fs.set_cluster_cors([])
+        fs.admin.cluster.set_cors([])
 
 
 async def test_a_bucket_with_unreadable_settings_does_not_get_the_default_cors(endpoint: Endpoint, bucket: str) -> None:
-    token = endpoint.fs.token_create(f"{bucket}-elsewhere", ["reader:/missing"])
+    token = endpoint.fs.admin.tokens.create(f"{bucket}-elsewhere", ["reader:/missing"])
     async with GatewayClient(endpoint.fs.options.endpoints, token=token) as store:
         cache = BucketSettingsCache(store, lifecycle_day_s=86_400)
         assert (await cache.read("/missing")).metadata == {}

@@ -48,8 +48,8 @@ def published(endpoint: Endpoint, s3: Any, bucket: str) -> str:
     for key in KEYS:
         fs.write(f"/{bucket}/{key}", b"x", parents=True, public=key == "flag")
     s3.put_bucket_policy(Bucket=bucket, Policy=policy(bucket))
-    fs.share(f"/{bucket}/old-share", public=True, revision=fs.stat(f"/{bucket}/old-share").revision)
-    fs.share(f"/{bucket}/directory", public=True)
+    fs.shares.create(f"/{bucket}/old-share", public=True, revision=fs.stat(f"/{bucket}/old-share").revision)
+    fs.shares.create(f"/{bucket}/directory", public=True)
     return bucket
 
 
@@ -77,11 +77,11 @@ def test_block_suspends_existing_access_until_it_is_deleted(
 
 def test_bucket_cannot_override_the_cluster_setting(endpoint: Endpoint, s3: Any, published: str) -> None:
     block(s3, published)
-    assert endpoint.fs.cluster_configure({"ignore_public_acls": 1}).ignore_public_acls == 1
+    assert endpoint.fs.admin.cluster.set_settings({"ignore_public_acls": 1}).ignore_public_acls == 1
     try:
         assert readable(endpoint, published) == {"policy"}
     finally:
-        endpoint.fs.cluster_configure({"ignore_public_acls": None})
+        endpoint.fs.admin.cluster.set_settings({"ignore_public_acls": None})
     assert readable(endpoint, published) == set(KEYS)
 
 
@@ -100,10 +100,10 @@ def test_ignored_acls_are_accepted_and_can_be_removed(endpoint: Endpoint, s3: An
 
 
 def test_owner_enforced_suspends_and_rejects_flags(endpoint: Endpoint, published: str) -> None:
-    endpoint.fs.set_bucket(published, ownership="BucketOwnerEnforced")
+    endpoint.fs.buckets.set(published, ownership="BucketOwnerEnforced")
     assert "flag" not in readable(endpoint, published)
     with pytest.raises(errors.Forbidden, match="BucketOwnerEnforced"):
-        endpoint.fs.set_public(f"/{published}/policy")
+        endpoint.fs.shares.set_public(f"/{published}/policy")
 
 
 def test_block_rejects_new_access_on_every_interface(endpoint: Endpoint, s3: Any, bucket: str) -> None:
@@ -115,9 +115,9 @@ def test_block_rejects_new_access_on_every_interface(endpoint: Endpoint, s3: Any
         lambda: fs.write(path, bytes(100_000), public=True),
         lambda: fs.compose(path, [source, b"y"], public=True),
         lambda: fs.copy(source, path, public=True),
-        lambda: fs.set_public(source),
-        lambda: fs.share(f"/{bucket}", public=True),
-        lambda: fs.share(f"/{bucket}", public=True, listing=False),
+        lambda: fs.shares.set_public(source),
+        lambda: fs.shares.create(f"/{bucket}", public=True),
+        lambda: fs.shares.create(f"/{bucket}", public=True, listing=False),
     ):
         with pytest.raises(errors.Forbidden, match="BlockPublic"):
             publish()
@@ -127,25 +127,25 @@ def test_block_rejects_new_access_on_every_interface(endpoint: Endpoint, s3: Any
     assert error_code(s3.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessDenied"
     assert error_code(s3.put_bucket_policy, Bucket=bucket, Policy=policy(bucket)) == "AccessDenied"
     assert not fs.exists(path)
-    assert urllib3.request("GET", fs.share(source)).data == b"x", "a link is not public access"
+    assert urllib3.request("GET", fs.shares.create(source)).data == b"x", "a link is not public access"
 
 
 def test_share_of_the_root_does_not_bypass_a_block(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     endpoint.fs.write(f"/{bucket}/k", b"x")
     block(s3, bucket, "IgnorePublicAcls")
-    endpoint.fs.share("/", public=True)
+    endpoint.fs.shares.create("/", public=True)
     try:
         for target in (f"/v1/files/{bucket}/k", "/v1/dirs/?recursive=true", f"/v1/archive/?names={bucket}"):
             assert get(endpoint, target).status == 401, target
     finally:
-        endpoint.fs.unshare("/")
+        endpoint.fs.shares.delete("/")
 
 
 def test_http_api_exposes_only_the_current_public_version(endpoint: Endpoint, bucket: str) -> None:
     fs, path = endpoint.fs, f"/{bucket}/d/k"
     old = fs.write(path, b"secret", parents=True)
     assert fs.write(path, b"hello", public=True).public
-    assert [fs.stat(path).public, fs.set_public(f"/{bucket}/d").public] == [True, True]
+    assert [fs.stat(path).public, fs.shares.set_public(f"/{bucket}/d").public] == [True, True]
     assert get(endpoint, f"/v1/files{path}").data == b"hello"
     assert zipfile.ZipFile(io.BytesIO(get(endpoint, f"/v1/archive{path}").data)).read("k") == b"hello"
     assert get(endpoint, f"/v1/files{path}?revision={old.revision}").status == 403

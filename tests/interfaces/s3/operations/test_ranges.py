@@ -90,5 +90,5 @@ def test_node_does_not_resume_a_file_that_was_renamed_over_the_first(
         url = f"{fs.options.endpoints[0]}/v1/files/{bucket}/k"
         get = partial(fetch, url, Authorization=f"Bearer {fs.options.token}")
     else:
-        get = partial(fetch, f"{fs.share(f'/{bucket}').rstrip('/')}/k")
+        get = partial(fetch, f"{fs.shares.create(f'/{bucket}').rstrip('/')}/k")
     range_checks.check_resuming_after_a_rename(get, fs, f"/{bucket}/k")

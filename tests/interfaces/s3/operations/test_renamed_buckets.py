@@ -91,12 +91,12 @@ def test_new_bucket_stays_empty_after_the_rename_is_pruned(s3: Any, bucket: str,
     create_versioned(s3, bucket)
     later = fs.write("/later", b"").revision
     fs.remove("/later")
-    fs.cluster_configure({"history_age_s": 0})
+    fs.admin.cluster.set_settings({"history_age_s": 0})
     wait_until("pruning", lambda: is_pruned(fs, later))
-    fs.cluster_configure({"history_age_s": 86_400})
-    tenant = endpoint.client("tenant", fs.token_create("tenant", [f"writer:/{bucket}"], s3=True))
+    fs.admin.cluster.set_settings({"history_age_s": 86_400})
+    tenant = endpoint.client("tenant", fs.admin.tokens.create("tenant", [f"writer:/{bucket}"], s3=True))
     check_is_empty(tenant, bucket, old_ids)
-    assert len(fs.history(f"/{bucket}/d/k").versions) == 2
+    assert len(fs.history.list(f"/{bucket}/d/k").versions) == 2
 
 
 @pytest.mark.parametrize("policy", [None, HistoryPolicy()])

@@ -110,7 +110,7 @@ def test_archive_is_limited_after_decompression(s3: Any, bucket: str) -> None:
 
 
 def test_members_are_written_with_the_permissions_of_the_key(endpoint: Endpoint, s3: Any, bucket: str) -> None:
-    restricted = endpoint.client(bucket, endpoint.fs.token_create(bucket, [f"put:/{bucket}/own"], s3=True))
+    restricted = endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"put:/{bucket}/own"], s3=True))
     upload(restricted, bucket, archive(member("own/k")))
     with pytest.raises(ClientError, match="AccessDenied"):
         upload(restricted, bucket, archive(member("other/k")))
@@ -127,7 +127,7 @@ def test_listing_has_the_metadata_and_tags_that_the_key_may_read(
     for key in ("all/k", "names/k", "untagged/k"):
         s3.put_object(Bucket=bucket, Key=key, Tagging="t=1", **attributes)
     grants = [f"list,list-versions:/{bucket}", f"reader:/{bucket}/all", f"get:/{bucket}/untagged"]
-    client = minio_client(endpoint.url, bucket, endpoint.fs.token_create(bucket, grants, s3=True))
+    client = minio_client(endpoint.url, bucket, endpoint.fs.admin.tokens.create(bucket, grants, s3=True))
     listed = client.list_objects(
         bucket, recursive=True, include_version=include_version, extra_query_params={"metadata": "true"}
     )

@@ -24,7 +24,7 @@ def page_through(s3: Any, bucket: str) -> list[str]:
 def test_imported_ids_of_any_form_name_their_versions(s3: Any, versioned: str, endpoint: Endpoint) -> None:
     fs, path = endpoint.fs, f"/{versioned}/k"
     ids = ["7", "what?&=%/+", "x" * 64]
-    floor = fs.bookmark().revision + 1000
+    floor = fs.history.bookmark().revision + 1000
     for version_id in ids:
         with fs.transaction() as tx:
             tx.write(path, version_id.encode(), metadata={"is": version_id})
@@ -35,12 +35,12 @@ def test_imported_ids_of_any_form_name_their_versions(s3: Any, versioned: str, e
         tx.remove(path)
         tx.set_version_id("marker")
     assert page_through(s3, versioned) == ["marker", *reversed(ids)]
-    assert isinstance(fs.find_version(path, "marker"), Removal)
+    assert isinstance(fs.history.show(path, "marker"), Removal)
     for version_id in ids:
         assert s3.get_object(Bucket=versioned, Key="k", VersionId=version_id)["Body"].read() == version_id.encode()
     after = s3.list_object_versions(Bucket=versioned, KeyMarker="k", VersionIdMarker=ids[1])
     assert [one["VersionId"] for one in after["Versions"]] == ["7"]
-    done = fs.forget(path, version_ids=["marker", ids[2], "unknown"])
+    done = fs.history.delete(path, version_ids=["marker", ids[2], "unknown"])
     assert (done.marker_ids, done.version_ids) == (["marker"], [ids[2]])
     assert [fs.stat(path).version_id, *(one.version_id for one in fs.list(f"/{versioned}"))] == [ids[1]] * 2
     s3.delete_object(Bucket=versioned, Key="k", VersionId=ids[1])
@@ -51,7 +51,7 @@ def test_imported_ids_of_any_form_name_their_versions(s3: Any, versioned: str, e
 def test_importing_needs_an_administrator_and_tagging_a_writer(s3: Any, versioned: str, endpoint: Endpoint) -> None:
     old, _ = put(s3, versioned, "one", "two")
     path = f"/{versioned}/k"
-    token = endpoint.fs.token_create(versioned, [f"admin:/{versioned}/mine", f"reader:/{versioned}"])
+    token = endpoint.fs.admin.tokens.create(versioned, [f"admin:/{versioned}/mine", f"reader:/{versioned}"])
     with Client(endpoint.fs.options.endpoints, token=token) as fs:
         with pytest.raises(errors.Forbidden, match="requires admin:/,"), fs.transaction() as tx:  # noqa: PT012
             tx.write(f"/{versioned}/mine", b"")
@@ -59,7 +59,7 @@ def test_importing_needs_an_administrator_and_tagging_a_writer(s3: Any, versione
         with pytest.raises(errors.Forbidden, match="requires admin:/,"), fs.transaction() as tx:
             tx.revision_floor = 10**9
         with pytest.raises(errors.Forbidden, match="requires writer:"):
-            fs.tag_version(path, old, {"a": "b"})
+            fs.history.tag(path, old, {"a": "b"})
 
 
 def test_the_decimal_id_of_an_older_gateway_names_the_version(s3: Any, versioned: str, endpoint: Endpoint) -> None:
@@ -76,7 +76,7 @@ def test_replaced_null_marker_is_not_listed_again(s3: Any, versioned: str, endpo
     set_versioning(s3, versioned, "Suspended")
     s3.delete_object(Bucket=versioned, Key="k")
     successor = endpoint.fs.write(f"/{versioned}/k", b"two")
-    endpoint.fs.forget(successor.path, successor.revision)
+    endpoint.fs.history.delete(successor.path, successor.revision)
     assert page_through(s3, versioned) == [first]
 
 
@@ -96,11 +96,11 @@ def test_versions_survive_pruning_and_the_removal_of_their_directory(eager_endpo
     assert not fs.exists(f"/{versioned}/d")
     unversioned = fs.write(f"/{versioned}.canary", b"old")
     fs.remove(unversioned.path)
-    fs.cluster_configure({"history_age_s": 0})
-    wait_until("the history is pruned", lambda: not fs.history(unversioned.path).versions)
+    fs.admin.cluster.set_settings({"history_age_s": 0})
+    wait_until("the history is pruned", lambda: not fs.history.list(unversioned.path).versions)
     assert page_through(s3, versioned) == [marker, *reversed(ids)]
     assert [read(s3, versioned, key, VersionId=one) for one in ids] == bodies
-    oldest = fs.find_version(f"/{versioned}/{key}", ids[0])
+    oldest = fs.history.show(f"/{versioned}/{key}", ids[0])
     assert isinstance(oldest, Version)
     assert (oldest.is_kept, fs.read(oldest.path, revision=oldest.at)) == (True, b"0")
     copied = s3.copy_object(

@@ -32,7 +32,7 @@ def test_malformed_content_types_cause_no_server_error(
 ) -> None:
     node, path = endpoint.fs.options.endpoints[0], f"/{bucket}/f"
     endpoint.fs.write(path, b"abc")
-    link = urlsplit(endpoint.fs.share(f"/{bucket}")).path
+    link = urlsplit(endpoint.fs.shares.create(f"/{bucket}")).path
 
     def signed(operation: str) -> str:
         return s3.generate_presigned_url(operation, {"Bucket": bucket, "Key": "f"}).removeprefix(endpoint.url)
@@ -61,7 +61,7 @@ def test_malformed_content_types_cause_no_server_error(
 
 
 def test_share_link_page_renders_with_every_python_codec_as_charset(endpoint: Endpoint, bucket: str) -> None:
-    node, link = endpoint.fs.options.endpoints[0], urlsplit(endpoint.fs.share(f"/{bucket}")).path
+    node, link = endpoint.fs.options.endpoints[0], urlsplit(endpoint.fs.shares.create(f"/{bucket}")).path
     for name in [*CHARSETS, *(module.name for module in pkgutil.iter_modules(encodings.__path__))]:
         endpoint.fs.write(f"/{bucket}/f", b"+2AA- \\ud800 \\x \xff", content_type=f"text/plain; charset={name}")
         assert send(node, "GET", f"{link}/f", Accept="text/html").status == 200, name

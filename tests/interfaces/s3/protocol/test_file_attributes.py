@@ -173,7 +173,7 @@ def test_restore_and_rename_preserve_metadata_exactly(place: TargetFile, tmp_pat
     original = place.fs.write(f"/{place.bucket}/plain", b"new", metadata={"ctime": "5"})
     assert run(["backup", "create", str(tmp_path / "backup")]) == 0
     restores: list[Callable[[], object]] = [
-        lambda: place.fs.undelete(original.path, revision=original.revision, replace=True),
+        lambda: place.fs.trash.restore(original.path, revision=original.revision, replace=True),
         lambda: run(["backup", "restore", str(tmp_path / "backup"), "--path", original.path, "--replace"]),
     ]
     for restore in restores:
