@@ -35,7 +35,9 @@ NEEDS = {
     "raftfs/server/local_replica/*": "test-cluster nemesis planted tests/interfaces/s3",
     "raftfs/server/offline/*": "test-cluster tests/server/offline tests/system/corruption tests/system/operations",
     "raftfs/server/dashboard/*": "test-cluster tests/server/dashboard",
-    "raftfs/interfaces/s3/*": "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security",
+    "raftfs/interfaces/s3/*": (
+        "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security"
+    ),
     "raftfs/interfaces/webdav/*": "test-cluster interfaces tests/interfaces/webdav",
     "raftfs/interfaces/mount/*": "test-cluster mounts interfaces syncs tests/interfaces/mount",
     "raftfs/interfaces/csi/*": "test-cluster kubernetes tests/interfaces/csi",

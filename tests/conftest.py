@@ -47,6 +47,15 @@ STAGE_BY_SELECTION = {
     "integration and not cluster and not deep": "integration",
 }
 
+# pytest shows the operands of a failed assertion only in test modules, and in these support modules with many checks.
+pytest.register_assert_rewrite(
+    "tests.interfaces.s3.gateway_pair",
+    "tests.interfaces.s3.operations.version_checks",
+    "tests.server.offline.interrupted_recovery",
+    "tests.system.s3_clients.migrations",
+    "tests.system.security.interface_callers",
+)
+
 # Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
 # `--hypothesis-profile search` generates new ones.
 settings.register_profile("fixed", derandomize=True, deadline=None)  # a busy machine is slow, which is not a failure

@@ -13,7 +13,7 @@ from raftfs.testing import LocalCluster
 from raftfs_cli.main import run
 from tests.deploy.harness.controller import DEPLOY, PlaybookResult
 from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.deep

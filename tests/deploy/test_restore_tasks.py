@@ -13,7 +13,7 @@ from raftfs import AsyncClient
 from raftfs.common import encryption
 from raftfs.copying import backup
 from tests.deploy.harness.controller import DEPLOY
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 from tests.support.clusters import run_cluster
 from tests.support.host_resources import skip_unsupported
 

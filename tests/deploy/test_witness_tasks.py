@@ -10,7 +10,7 @@ import yaml
 
 from raftfs.testing import LocalCluster
 from tests.deploy.harness.controller import DEPLOY, PlaybookResult
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 
 pytestmark = pytest.mark.deep
 

@@ -122,7 +122,6 @@ STAGES = {
         "interfaces/mount/test_faults.py",
         "interfaces/mount/test_invalid_responses.py",
         "interfaces/mount/test_older_format.py",
-        "interfaces/mount/test_posix_writeback.py",
         "interfaces/mount/test_remount.py",
         "interfaces/s3/operations/test_object_versions_cluster.py",
         "interfaces/s3/test_worker_state.py",

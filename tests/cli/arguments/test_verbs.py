@@ -169,7 +169,7 @@ def test_trash_empty_deletes_only_deleted_files_below_the_path(cli: _Cli, raftfs
 async def test_trash_empty_spares_a_file_that_is_restored_at_the_last_moment(cluster: LocalCluster) -> None:
     class RacingClient(AsyncClient):
         async def forget(self, path: Any, *args: Any, **kwargs: Any) -> Any:
-            await self.undelete(path)
+            await self.trash.restore(path)
             return await super().forget(path, *args, **kwargs)
 
     async with RacingClient(cluster.url) as client:

@@ -17,7 +17,7 @@ from raftfs.common.protocol.multiplexing_protocol import (
     encode_upgrade_response,
 )
 from raftfs.limits import HEADER_LINE_BYTES_MAX, PLAIN_WAIT_S_MAX
-from tests.common.http.test_streamed_bodies import url
+from tests.common.http.echo_server import url
 from tests.support.raw_http import request, send_raw
 
 __all__ = ["url"]

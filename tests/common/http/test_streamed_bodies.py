@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import os
 from collections.abc import AsyncIterator
 from contextlib import closing
 from typing import cast
@@ -12,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.common.http import HttpServer
 from raftfs.common.http.connections.socket_reader import SocketReader
 from raftfs.limits import (
     BODY_PIECE_BYTES_MAX,
@@ -21,30 +20,12 @@ from raftfs.limits import (
     PLAIN_WAIT_S_MAX,
     WRITE_SLICE_BYTES,
 )
+from tests.common.http.echo_server import BODY, EchoApp, url
 from tests.support.raw_http import read_response, request, send_raw
 
-BODY = os.urandom(3_000_000)
+__all__ = ["url"]  # fixture
+
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-class _EchoApp:
-    has_audit_log, deadline_s = False, 60.0
-
-    def __init__(self) -> None:
-        self.metrics = HttpMetrics()
-
-    async def respond(self, request: Request) -> Response:
-        if request.target.endswith("/unread"):
-            return Response(b"unread")
-        if request.target.endswith("/digest"):
-            return Response(hashlib.sha256(b"".join([piece async for piece in request.body])).digest())
-        return Response(await request.body.read_all(len(BODY)))
-
-
-@pytest.fixture
-async def url() -> AsyncIterator[str]:
-    async with HttpServer(_EchoApp(), "127.0.0.1:0", grace_s=0.1) as server:
-        yield server.url
 
 
 @pytest.fixture
@@ -65,7 +46,7 @@ async def test_pipelined_requests_follow_a_body_whether_or_not_it_was_read(conne
 
 
 async def test_chunked_body_may_end_while_the_server_is_stopping() -> None:
-    app = _EchoApp()
+    app = EchoApp()
     server = await HttpServer(app, "127.0.0.1:0", grace_s=60).__aenter__()
     reader, writer = await asyncio.open_connection(urlsplit(server.url).hostname, urlsplit(server.url).port)
     writer.write(request("PUT", "/v1/files/a", None, Transfer_Encoding="chunked", Expect="100-continue"))

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from raftfs.common.net.resolver import Resolver
-from tests.server.consensus.transport.test_peer_port import until
+from tests.support.polling import until
 from tests.support.ports import free_address, peer_transport
 
 TEMPORARY_FAILURE = socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")

@@ -19,6 +19,7 @@ from raftfs.client.export_pages import TreePage
 from raftfs.copying import backup
 from raftfs.copying.backup.archive.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
 from tests.copying.backup.builders import CHUNK_BYTES, read_local_files, read_tree, write_sample_tree
+from tests.copying.backup.operations import passes_verification
 from tests.copying.portable.conftest import Clusters
 
 
@@ -40,13 +41,6 @@ class InterceptingClient(AsyncClient):
 
 def backup_names(directory: Path) -> list[str]:
     return [info.name for info in backup.list_backups(directory)]
-
-
-def passes_verification(path: Path) -> bool:
-    with closing(backup.open_source(path)) as source:
-        findings = backup.verify(source).findings
-    print(findings)
-    return not findings
 
 
 async def test_backup_records_its_revision_cluster_and_totals(tmp_path: Path, client: AsyncClient) -> None:

@@ -23,23 +23,13 @@ from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.version_export import export_versions, read_version
 from raftfs.models.buckets import HistoryPolicy
+from tests.copying.backup.operations import REJECTIONS, change_randomly, restore
 from tests.copying.portable.conftest import Clusters
 from tests.system.recovery.responses import Responses, fingerprint
 
 UNTIL_MS = int(time.time() + 7200) * 1000
 OLD_LARGE = random.Random(1).randbytes(100_000)
 PAUSED = "the lifecycle rules of 1 directory (/docs) are paused"
-TOP_LEVEL = ("versioned", "versioned", "kept", "limited", "locked", "plain")
-REJECTIONS = (
-    errors.AlreadyExists,
-    errors.Conflict,
-    errors.InvalidPath,
-    errors.InvalidRequest,
-    errors.IsADirectory,
-    errors.NotADirectory,
-    errors.NotFound,
-    errors.ObjectLocked,
-)
 
 
 async def write_history(fs: AsyncClient) -> None:
@@ -117,11 +107,6 @@ async def describe_store(fs: AsyncClient) -> Responses:
 
 async def assert_same_store(original: AsyncClient, copy: AsyncClient) -> None:
     (await describe_store(original)).assert_same(await describe_store(copy), [])
-
-
-async def restore(fs: AsyncClient, path: Path, **options: Any) -> backup.Restored:
-    with closing(backup.open_source(path)) as source:
-        return await backup.restore(fs, source, **options)
 
 
 @pytest.fixture
@@ -328,30 +313,6 @@ async def test_interrupted_restore_is_completed_by_repeating_it(
                 return
         await restore(new, saved)
         await assert_same_store(client, new)
-
-
-async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> None:
-    def any_path() -> str:
-        return "/".join(["", rng.choice(TOP_LEVEL), *rng.choices("abc", k=rng.randint(1, 2))])
-
-    path = any_path()
-    match rng.choice(["write"] * 5 + ["remove", "remove", "rename", "copy", "tag", "forget", "snapshot", "toggle"]):
-        case "write":
-            await fs.write(path, rng.randbytes(rng.choice([0, 10, 40_000])), parents=True)
-        case "remove":
-            await fs.remove(path, recursive=True)
-        case "rename":
-            await fs.rename(path, any_path(), replace=True, parents=True)
-        case "copy":
-            await fs.copy(path, any_path(), replace=True, parents=True)
-        case "tag":
-            await fs.set_metadata(path, {"number": str(number)})
-        case "forget" if versions := (await fs.history.list(path)).versions:
-            await fs.history.delete(path, rng.choice(versions).revision)
-        case "snapshot":
-            await fs.snapshots.create(f"s{number}")
-        case "toggle":
-            await fs.buckets.set("versioned", versioning=rng.choice(["Enabled", "Enabled", "Suspended"]))
 
 
 @pytest.mark.deep

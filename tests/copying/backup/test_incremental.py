@@ -26,8 +26,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster, InProcess
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.server.state.commands import Prune, SetClock, SwitchFormat
 from tests.copying.backup.builders import read_local_files
-from tests.copying.backup.test_create import passes_verification
-from tests.copying.backup.test_history import REJECTIONS, TOP_LEVEL, change_randomly, restore
+from tests.copying.backup.operations import REJECTIONS, TOP_LEVEL, change_randomly, passes_verification, restore
 from tests.copying.portable.conftest import Clusters
 
 

@@ -93,8 +93,9 @@ async def test_users_are_restored_with_their_policies(tmp_path: Path, clusters: 
     new = await clusters.start("new")
     with closing(backup.open_source(tmp_path / "b")) as source:
         await backup.restore(new, source, identity=key.file)
-    for read in (AsyncClient.policy_list, AsyncClient.user_list, AsyncClient.service_account_list):
-        assert await read(new) == await read(root)
+    assert await new.admin.policies.list() == await root.admin.policies.list()
+    assert await new.admin.users.list() == await root.admin.users.list()
+    assert await new.admin.service_accounts.list() == await root.admin.service_accounts.list()
     await new.admin.users.set("zoe", enabled=True)
     assert (await (await clusters.connect(new, s3_token("battery staple", "job"))).auth.whoami()).name == "job"
 

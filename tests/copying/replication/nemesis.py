@@ -1,4 +1,5 @@
-"""``python -m tests.copying.replication.nemesis``: injects faults into two three-node clusters and the network between them.
+"""``python -m tests.copying.replication.nemesis``: injects faults into two three-node clusters and the network
+between them.
 
 The standby is promoted while it is partitioned from the source and clients keep writing. The old source then fails
 back, and the same happens in the other direction. It needs root (docs/design/replication.md).

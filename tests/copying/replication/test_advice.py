@@ -20,8 +20,8 @@ from raftfs.models.replication import Marker
 from raftfs_cli.main import run
 from tests.copying.replication.clusters import interrupt_large_change, read_files
 from tests.copying.replication.fake_s3_provider import MARKER, running_provider
+from tests.copying.replication.site_contents import write_long_path
 from tests.copying.replication.standby_checker import catch_up
-from tests.copying.replication.test_skipped_files import write_long_path
 
 BUCKET = "s3://copy"
 SCENARIOS = defaultdict(list)

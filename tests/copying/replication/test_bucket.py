@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-from collections.abc import AsyncIterator
 from contextlib import suppress
 
 import pytest
@@ -14,23 +13,18 @@ from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice, Transaction
 from raftfs.copying.replication import ScheduledRateLimit
 from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.copying.replication.bucket_targets import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source
+from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation
 from tests.interfaces.s3.conftest import bucket, run_endpoint, s3  # noqa: F401
 
+__all__ = ["source"]  # fixture
+
 CHUNK = limits.CHUNK_BYTES
-ONE_CHUNK_ONLY = [ScheduledRateLimit(10)]  # the first chunk is sent immediately; a second would wait for days
 
 
 @pytest.fixture(scope="module")
 def endpoint(tmp_path_factory):
     yield from run_endpoint(tmp_path_factory)
-
-
-@pytest.fixture
-async def source(tmp_path) -> AsyncIterator[AsyncClient]:
-    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
-        yield client
 
 
 def connect(endpoint, url: str) -> Bucket:
@@ -42,36 +36,6 @@ def connect(endpoint, url: str) -> Bucket:
 def target(endpoint, bucket):  # noqa: F811
     with connect(endpoint, f"s3://{bucket}/copy") as made:
         yield made
-
-
-async def catch_up(source, target, roots=("/",), **options):
-    async with asyncio.timeout(120):
-        return await follow_to_bucket(source, target, roots, once=True, **options)
-
-
-async def read_objects(target: Bucket) -> dict:
-    """Return the bucket's objects as files and empty directories, by path."""
-    found, keys = {}, [key async for page in target.list_key_pages(target.prefix) for key in page]
-    for key in keys:
-        path = "/" + key.removeprefix(target.prefix).rstrip("/")
-        if not key.endswith("/") and path != "/.raftfs-follow.json":
-            response = await target.call("get_object", Key=key)
-            labels = {
-                name: text for name, text in response["Metadata"].items() if name not in ("mtime", "raftfs-digest")
-            }
-            found[path] = ("file", response["ContentType"], labels, response["Body"])
-        elif key.endswith("/") and not any(other != key and other.startswith(key) for other in keys):
-            found[path] = None
-    return found
-
-
-async def expected_objects(source, roots=("/",)) -> dict:
-    found = await read_tree(source, roots)
-    return {
-        path: entry if entry[0] == "file" else None
-        for path, entry in found.items()
-        if path != "/" and not any(other.startswith(f"{path}/") for other in found)
-    }
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 30))])

@@ -51,8 +51,9 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
     await target.admin.tokens.revoke("alice")
     await catch_up(sites, extras=["default"])
     assert await left_out(target) == {}
-    for read in (AsyncClient.shares, AsyncClient.quota_list, AsyncClient.cluster_settings):
-        assert await read(target) == await read(source)
+    assert await target.shares.list() == await source.shares.list()
+    assert await target.admin.quotas.list() == await source.admin.quotas.list()
+    assert await target.admin.cluster.settings() == await source.admin.cluster.settings()
     copied, own, restored = await target.admin.tokens.list()
     assert [copied, restored] == await source.admin.tokens.list()
     (snapshot,) = await target.snapshots.list()

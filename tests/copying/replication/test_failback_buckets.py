@@ -8,10 +8,9 @@ import pytest
 
 from raftfs import AsyncClient, PublicAccessBlock, errors, limits
 from raftfs.copying.replication import fail_back, preview_failback, promote, restore_withheld, switch_over
+from tests.copying.replication.access_changes import grant_access, revoke_access, unmerged
+from tests.copying.replication.site_contents import read_files, read_histories
 from tests.copying.replication.standby_checker import catch_up, read_tree
-from tests.copying.replication.test_failback_revocations import grant_access, revoke_access, unmerged
-from tests.copying.replication.test_failover import read_files
-from tests.copying.replication.test_version_histories import read_histories
 
 
 async def finish_failback(promoted: AsyncClient, old: AsyncClient, **options) -> None:

@@ -8,44 +8,12 @@ from raftfs.client import AsyncClient
 from raftfs.copying.portable.configuration import ACCESS_SECTIONS, records_by_key
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.omissions import Omissions
-from raftfs.copying.replication import fail_back, promote, read_status
+from raftfs.copying.replication import fail_back, promote
 from raftfs.copying.replication.target import Standby
+from tests.copying.replication.access_changes import SECRET, grant_access, revoke_access, unmerged
+from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import catch_up, left_out, read_tree
-from tests.copying.replication.test_users import READ, SECRET, WRITE
-from tests.copying.replication.test_version_histories import read_histories
 from tests.support.iam_policies import deny, policy
-
-
-async def grant_access(site: AsyncClient, name: str) -> str:
-    """Create one of each kind of access, and return the share link."""
-    await site.write(f"/{name}/public", b"data", parents=True, public=True)
-    await site.admin.tokens.create(f"{name}-key", ["writer:/team"], s3=True)
-    for kind in ("detached", "narrowed", "deleted"):
-        await site.admin.policies.set(f"{name}-{kind}", WRITE)
-    for user in ("deleted", "disabled", "rotated"):
-        await site.admin.users.set(f"{name}-{user}", secret=SECRET, policies=[f"{name}-narrowed"])
-    await site.admin.users.set(f"{name}-detached", secret=SECRET, policies=[f"{name}-detached", f"{name}-deleted"])
-    for account in ("deleted", "disabled"):
-        await site.admin.service_accounts.create(f"{name}-{account}-job", SECRET, parent=f"{name}-detached")
-    await site.shares.create(f"/{name}", public=True)
-    return await site.shares.create(f"/{name}/public")
-
-
-async def revoke_access(site: AsyncClient, name: str, link: str) -> None:
-    await site.shares.set_public(f"/{name}/public", False)
-    await site.admin.tokens.revoke(f"{name}-key")
-    await site.admin.policies.set(f"{name}-narrowed", READ)
-    await site.admin.users.delete(f"{name}-deleted")
-    await site.admin.users.set(f"{name}-disabled", enabled=False)
-    await site.admin.users.set(f"{name}-rotated", secret="another secret")
-    await site.admin.users.set(f"{name}-detached", policies=[])
-    await site.admin.policies.delete(f"{name}-deleted")
-    await site.admin.tokens.revoke(f"{name}-deleted-job")
-    await site.admin.service_accounts.set(f"{name}-disabled-job", enabled=False)
-    await site.shares.delete(link)
-    for share in await site.shares.list():
-        if share.path == f"/{name}":
-            await site.shares.delete(share.name)
 
 
 async def describe_access(site: AsyncClient, name: str) -> dict:
@@ -56,10 +24,6 @@ async def describe_access(site: AsyncClient, name: str) -> dict:
             if getattr(record, "path", key).lstrip("/").startswith(name):
                 found[section, key] = record.model_dump(exclude={"ancestors", "last_used_ms"})
     return found
-
-
-async def unmerged(site: AsyncClient) -> set[tuple[str, str]]:
-    return {(one.what, example) for one in (await read_status(site)).progress.unmerged for example in one.examples}
 
 
 async def test_access_that_either_cluster_has_revoked_stays_revoked_on_both(clusters):

@@ -13,11 +13,8 @@ from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.copying.replication import ScheduledRateLimit, fail_back, follow, promote, read_status, switch_over
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.copying.replication.site_contents import read_files
 from tests.copying.replication.standby_checker import catch_up, changes_since, read_tree
-
-
-async def read_files(site) -> dict[str, bytes]:
-    return {path: entry[3] for path, entry in (await read_tree(site)).items() if entry[0] == "file"}
 
 
 async def test_replication_stops_when_the_standby_is_promoted(sites):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
 import threading
 
 import pytest
@@ -15,38 +14,21 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.copying.replication import read_status
 from raftfs.copying.replication.bucket import follow_to_bucket, read_record
 from raftfs.copying.replication.bucket.object_headers import legacy_metadata_headers
+from tests.copying.replication.bucket_targets import LARGE, MEDIUM, catch_up, provider, random_bytes, source, target  # noqa: F401
 from tests.copying.replication.fake_s3_provider import (
     MARKER,
     S3Object,
     S3Rejection,
     S3Request,
     etag_of,
-    running_provider,
 )
 from tests.copying.replication.standby_checker import read_tree
-from tests.copying.replication.test_bucket import catch_up, source  # noqa: F401
+
+__all__ = ["provider", "target"]  # fixtures
 
 # ruff: noqa: F811
 
-MEDIUM, LARGE = 40_000, 2 * limits.CHUNK_BYTES + 5
 WEAK_CONDITIONS = ["ignored", "rejected"]
-
-
-@pytest.fixture
-def provider(monkeypatch):
-    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")  # boto3's own retries would only slow the tests down
-    with running_provider() as provider:
-        yield provider
-
-
-@pytest.fixture
-def target(provider):
-    with provider.connect() as bucket:
-        yield bucket
-
-
-def random_bytes(seed: int, size: int = MEDIUM) -> bytes:
-    return random.Random(seed).randbytes(size)
 
 
 async def read_files(source) -> dict[str, bytes]:

@@ -16,15 +16,14 @@ from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import fail_back, follow, read_status, switch_over
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.copying.replication import test_bucket
+from tests.copying.replication import bucket_targets
+from tests.copying.replication.bucket_targets import provider, random_bytes, target  # noqa: F401
+from tests.copying.replication.site_contents import LONG, write_long_path
 from tests.copying.replication.standby_checker import catch_up, read_tree
-from tests.copying.replication.test_providers import provider, random_bytes, target  # noqa: F401
 
 # ruff: noqa: F811
 
 CHUNK = limits.CHUNK_BYTES
-DEEP = "/".join(["d" * 250] * 16)  # 80 bytes short of the path limit
-LONG = "/" + "n" * 200
 
 
 @pytest.fixture
@@ -43,12 +42,6 @@ def remove_chunk(tmp_path: Path, chunk: bytes) -> tuple[Path, Path]:
 
 async def skipped_counts(standby: AsyncClient) -> dict[str, int]:
     return {one.path: one.files for one in (await read_status(standby)).failures}
-
-
-async def write_long_path(source: AsyncClient) -> None:
-    await source.write(f"/a/{DEEP}/small", b"small", parents=True)
-    await source.write(f"/a/{DEEP}/large", random_bytes(1))
-    await source.rename("/a", LONG)
 
 
 async def run_cli(*words: str) -> tuple[int, str]:
@@ -123,26 +116,26 @@ async def test_lost_chunks_are_skipped_and_retried_after_a_restart(sites, impati
     await source.compose("/patched", [Slice("/patched", 0, 5), b"patch", Slice("/patched", 10)])
     await source.write("/z", b"z")
     restores = [remove_chunk(tmp_path, random_bytes(number, 2_000_000)) for number in range(3)]
-    _, record = await asyncio.gather(catch_up((impatient, standby)), test_bucket.catch_up(impatient, target))
+    _, record = await asyncio.gather(catch_up((impatient, standby)), bucket_targets.catch_up(impatient, target))
     assert (await skipped_counts(standby)).keys() == record.left_out.keys() == {"/deleted", "/patched", "/returns"}
     assert (await standby.read("/z"), provider.files) == (b"z", {"/z": b"z"})
     await source.remove("/deleted")
     for restore_args in restores:
         shutil.move(*restore_args)
     await catch_up(sites)
-    assert (await skipped_counts(standby), (await test_bucket.catch_up(source, target)).left_out) == ({}, {})
+    assert (await skipped_counts(standby), (await bucket_targets.catch_up(source, target)).left_out) == ({}, {})
     assert await read_tree(standby) == await read_tree(source)
     assert provider.files.keys() == {"/patched", "/returns", "/z"}
 
 
 async def test_overlong_path_does_not_stop_replication_to_a_bucket(sites, target, provider):
     source = sites[0]
-    await test_bucket.catch_up(source, target)
+    await bucket_targets.catch_up(source, target)
     await write_long_path(source)
     await source.write("/z", b"z")
-    assert [one.files for one in (await test_bucket.catch_up(source, target)).failures().entries] == [2]
+    assert [one.files for one in (await bucket_targets.catch_up(source, target)).failures().entries] == [2]
     await source.remove(LONG, recursive=True)
-    assert ((await test_bucket.catch_up(source, target)).left_out, provider.files) == ({}, {"/z": b"z"})
+    assert ((await bucket_targets.catch_up(source, target)).left_out, provider.files) == ({}, {"/z": b"z"})
 
 
 async def test_a_lost_chunk_is_recognized_although_the_last_endpoint_is_down(sites, tmp_path):

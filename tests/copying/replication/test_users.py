@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 from raftfs.client import AsyncClient
+from tests.copying.replication.access_changes import READ, SECRET, WRITE
 from tests.copying.replication.standby_checker import catch_up, left_out
-from tests.support.iam_policies import allow, policy
-
-SECRET = "correct horse"
-READ = policy(allow("GetObject", "team/*"))
-WRITE = policy(allow("GetObject PutObject", "team/*"))
 
 
 async def describe(site: AsyncClient) -> object:

@@ -8,28 +8,19 @@ import time
 from contextlib import suppress
 
 import pytest
-from msgspec.structs import replace
 
 from raftfs import ObjectLockRequest, errors, limits
 from raftfs.client import AsyncClient
-from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.replication import fail_back, promote, purge_withheld, read_status, restore_withheld, switch_over
 from raftfs.copying.replication.target import Standby
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.server.state.commands import Prune
+from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, catch_up, left_out, replicating
 from tests.support.counting_relay import CountingRelay
 
 RETENTION = ObjectLockRequest(mode="compliance", retain_until_ms=int(time.time() + 7200) * 1000)
-
-
-async def read_histories(site: AsyncClient) -> dict[str, list]:
-    """Return the records of all files, with the metadata that determines their ETags."""
-    found = {}
-    async for history in export_versions(site, all_files=True, chunks=True):
-        found[history.path] = [replace(one, metadata=one.stored_metadata, etag="") for one in history.records]
-    return found
 
 
 async def assert_same_histories(source: AsyncClient, target: AsyncClient) -> None:

@@ -14,8 +14,8 @@ from raftfs.client import AsyncClient
 from raftfs.copying.replication import promote, read_status, restore_withheld, switch_over
 from raftfs.copying.replication.history.withheld_restore import JOURNAL
 from raftfs.models.buckets import HistoryPolicy
+from tests.copying.replication.site_contents import read_histories
 from tests.copying.replication.standby_checker import catch_up, wait_for_status
-from tests.copying.replication.test_version_histories import read_histories
 
 
 async def describe(site: AsyncClient) -> dict[str, list]:

@@ -17,7 +17,7 @@ from raftfs.interfaces.csi.claims import FINALIZER, PROVISIONED_BY
 from raftfs.interfaces.csi.kubernetes import Kubernetes, KubernetesError, Object
 from raftfs.interfaces.csi.provisioner import CLAIMS, VOLUMES, Provisioner
 from raftfs.interfaces.csi.volume_store import VolumeStore
-from tests.interfaces.csi.test_volume_store import content, existing, filled, request
+from tests.interfaces.csi.sample_volumes import content, existing, filled, request
 
 DRIVER = "csi.raftfs"
 DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z"}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from dataclasses import replace
 
 import pytest
@@ -12,29 +11,7 @@ from raftfs.client import AsyncClient
 from raftfs.common.net.tokens import make_token
 from raftfs.interfaces.csi.claims import VolumeRequest
 from raftfs.interfaces.csi.volume_store import VolumeStore
-
-
-def request(claim: str = "uploads", namespace: str = "shop", restore_from: str | None = None) -> VolumeRequest:
-    return VolumeRequest(f"pvc-{uuid.uuid4()}", namespace, claim, 100, {"mode": "040777"}, restore_from)
-
-
-async def filled(store: VolumeStore, content: bytes = b"data") -> str:
-    asked = request()
-    await store.create(asked)
-    await store.grow_quota(asked.volume_id, asked.size_bytes)
-    await store.client.write(f"{store.path(asked.volume_id)}/a/file", content, parents=True)
-    return asked.volume_id
-
-
-async def content(store: VolumeStore, volume_id: str) -> bytes:
-    return await store.client.read(f"{store.path(volume_id)}/a/file")
-
-
-async def existing(store: VolumeStore) -> set[str]:
-    """Return the IDs of the volumes, after checking that directories and records match."""
-    directories = {entry.name async for entry in store.client.list(store.root) if not entry.name.startswith(".")}
-    assert directories == {one.volume_id for one in await store.records() if one.deleted_ms is None}
-    return directories
+from tests.interfaces.csi.sample_volumes import content, existing, filled, request
 
 
 async def test_a_volumes_token_is_confined_to_its_directory_and_quota(store: VolumeStore) -> None:

@@ -14,7 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -27,7 +27,8 @@ from raftfs.interfaces.mount.lock_table import FileLockTarget, RangeLock
 from raftfs.interfaces.mount.store_client import MountClient
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.interfaces.mount.conftest import DEAD_MOUNT_ERRNOS, MountProcess, skip_unless_mountable
-from tests.interfaces.mount.locking.test_directory_locks import open_directory
+from tests.interfaces.mount.outages import pause_nodes
+from tests.interfaces.mount.system_calls import fsync_directory, open_directory
 
 pytestmark = pytest.mark.cluster
 
@@ -90,17 +91,6 @@ def mount(cluster: LocalCluster, tmp_path: Path) -> Iterator[Callable[..., Mount
             one.stop()
 
 
-@contextmanager
-def pause_nodes(cluster: LocalCluster, *names: str) -> Iterator[None]:
-    for name in names:
-        cluster.pause(name)
-    try:
-        yield
-    finally:
-        for name in names:
-            cluster.resume(name)
-
-
 def start_writer(folder: Path, begin: int, count: int) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [sys.executable, "-c", WRITER_SCRIPT, str(folder), str(begin), str(count)], stdout=subprocess.PIPE, text=True
@@ -112,14 +102,6 @@ def wait_for(condition: Callable[[], bool], what: str) -> None:
     while not condition():
         assert time.monotonic() < deadline, f"{what} takes too long"
         time.sleep(0.05)
-
-
-def fsync_directory(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def expected_contents(number: int) -> bytes:

@@ -16,7 +16,7 @@ from typing import Final
 import pytest
 
 from tests.interfaces.mount.conftest import SharedDirectory
-from tests.interfaces.mount.test_posix import ADA, BOB, CREATE_BY_KIND, as_user, libc, portable_stat
+from tests.interfaces.mount.system_calls import ADA, BOB, CREATE_BY_KIND, as_user, libc, portable_stat
 
 FIRST_HOST_ID: Final = 1_000_000  # root in the container
 _OPEN_TREE, _MOUNT_SETATTR = 428, 442  # system calls, with the same numbers on all architectures

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.interfaces.mount.cache.test_invalidation import MOUNT_SCRIPT, WatchProxy
+from tests.interfaces.mount.cache.watch_proxy import MOUNT_SCRIPT, WatchProxy
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory, wait_until_mounted
 from tests.support.seeds import choose_seed
 

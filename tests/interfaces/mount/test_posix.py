@@ -7,7 +7,6 @@ import ctypes
 import errno
 import os
 import shutil
-import socket
 import stat
 import subprocess
 import time
@@ -20,36 +19,17 @@ from typing import Any
 import pytest
 
 from tests.interfaces.mount.conftest import SharedDirectory
+from tests.interfaces.mount.system_calls import ADA, BOB, CREATE_BY_KIND, as_user, create_file, libc, portable_stat
 from tests.support.stages import quick_first
 
-ADA, BOB = 1000, 1001
 NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # UTIME_NOW and UTIME_OMIT of utimensat
 OVERLONG_NAME = "x" * 256
-libc = ctypes.CDLL(None, use_errno=True)
 
 pytestmark = [
     pytest.mark.cluster, pytest.mark.skipif(os.getuid() != 0, reason="only root may act for others")
 ]  # fmt: skip
 
 
-def create_file(path: str) -> None:
-    os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o644))
-
-
-def create_socket(path: str) -> None:
-    with socket.socket(socket.AF_UNIX) as made:
-        made.bind(path)
-
-
-CREATE_BY_KIND: dict[str, Callable[[str], None]] = {
-    "file": create_file,
-    "directory": lambda path: os.mkdir(path, 0o755),
-    "fifo": lambda path: os.mkfifo(path, 0o644),
-    "socket": create_socket,
-    "block": lambda path: os.mknod(path, 0o644 | stat.S_IFBLK, os.makedev(1, 2)),
-    "char": lambda path: os.mknod(path, 0o644 | stat.S_IFCHR, os.makedev(1, 2)),
-    "symlink": lambda path: os.symlink("target", path),
-}
 KINDS_WITH_MODES = [kind for kind in CREATE_BY_KIND if kind != "symlink"]
 
 
@@ -58,13 +38,6 @@ def remove(path: str) -> None:
         os.rmdir(path)
     else:
         os.unlink(path)
-
-
-def portable_stat(path: str | int) -> tuple[Any, ...]:
-    """Return the ``stat`` fields that all file systems agree on."""
-    seen = os.fstat(path) if isinstance(path, int) else os.lstat(path)
-    of_files = None if stat.S_ISDIR(seen.st_mode) else (seen.st_nlink, seen.st_size, seen.st_rdev)
-    return stat.filemode(seen.st_mode), seen.st_uid, seen.st_gid, of_files
 
 
 def open_and_close(path: str, flags: int) -> None:
@@ -86,19 +59,6 @@ def set_times(path: str, *times: int) -> None:
 def atime_and_mtime(path: str) -> tuple[int, int]:
     seen = os.stat(path)
     return seen.st_atime_ns, seen.st_mtime_ns
-
-
-@contextmanager
-def as_user(uid: int, *groups: int) -> Iterator[None]:
-    os.setgroups(groups)
-    os.setegid(groups[0])
-    os.seteuid(uid)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(0)
-        os.setgroups([0])
 
 
 @contextmanager
@@ -145,9 +105,12 @@ def _mtime_and_ctime(name: str) -> tuple[int, ...]:
     return ()
 
 
-@pytest.fixture
-def compare(place: SharedDirectory, tmp_path: Path) -> Iterator[Callable[..., None]]:
+@pytest.fixture(
+    params=[pytest.param("place", id="default"), pytest.param("late_place", id="writeback", marks=pytest.mark.deep)]
+)
+def compare(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Callable[..., None]]:
     """Run a scenario on each file system, and compare the results."""
+    place: SharedDirectory = request.getfixturevalue(request.param)
     before = os.getcwd()
 
     def run(scenario: Callable[..., None], *arguments: Any) -> None:

@@ -5,30 +5,15 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import boto3
 import pytest
 import urllib3
 
 from raftfs import limits
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_sts import NO_RETRIES, ROLE, error_of, s3_with
+from tests.interfaces.s3.temporary_keys import ROLE, assume, s3_with, sts
 from tests.support.iam_policies import allow, lakekeeper_policy, polaris_policy, policy
+from tests.support.s3_errors import error_of
 from tests.support.s3_requests import DENIED, Key, Request
-
-
-def sts(endpoint: Endpoint, key: str = "", secret: str = "") -> Any:
-    return boto3.client(
-        "sts",
-        endpoint_url=endpoint.url,
-        region_name="us-east-1",
-        aws_access_key_id=key or endpoint.key,
-        aws_secret_access_key=secret or endpoint.secret,
-        config=NO_RETRIES,
-    )
-
-
-def assume(client: Any, **parameters: Any) -> Any:
-    return client.assume_role(RoleArn=ROLE, RoleSessionName="catalog", **parameters)
 
 
 @pytest.mark.parametrize("session_policy", [lakekeeper_policy, polaris_policy])

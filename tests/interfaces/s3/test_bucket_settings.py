@@ -14,8 +14,8 @@ from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_object_versions import list_history, put, set_versioning
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.versioned_buckets import list_history, put, set_versioning
+from tests.support.s3_errors import error_code
 
 
 @contextmanager

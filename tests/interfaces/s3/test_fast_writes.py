@@ -13,9 +13,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-from botocore.auth import SigV4Auth
-from botocore.awsrequest import AWSRequest
-from botocore.credentials import Credentials
 
 from raftfs.client.options import Options
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response, header_names, json_response
@@ -25,33 +22,25 @@ from raftfs.errors import Forbidden
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_fast_path import HOST, CountingServer, GatewayPair, exchange, same_response, signed, ways
-from tests.server.api.test_fast_path import requires_fast_path
+from tests.interfaces.s3.gateway_pair import (
+    DATA,
+    HOST,
+    CountingServer,
+    GatewayPair,
+    exchange,
+    same_response,
+    signed,
+    ways,
+    write,
+)
+from tests.server.api.fast_path_servers import requires_fast_path
 from tests.support.scripted_server import ENTRY
 
 __all__ = ["ways"]
 pytestmark = requires_fast_path
-DATA = b"contents"
 CRC32 = base64.b64encode(zlib.crc32(DATA).to_bytes(4, "big")).decode()
 MD5 = base64.b64encode(hashlib.md5(DATA).digest()).decode()
 SECRET = "s" * 40
-
-
-def write(key: tuple[str, str], target: str, body: bytes | None = DATA, **headers: str) -> bytes:
-    """Return a signed PUT of ``body`` or, if that is None, a DELETE. In header names, ``_`` stands for ``-``."""
-    method, body = "DELETE" if body is None else "PUT", body or b""
-    sent = {"X-Amz-Content-SHA256": hashlib.sha256(body).hexdigest(), "Content-Length": str(len(body))}
-    request = AWSRequest(method, f"http://{HOST}{target}", headers=sent)
-    for name, value in headers.items():
-        del request.headers[name.replace("_", "-")]
-        request.headers[name.replace("_", "-")] = value
-    if "Transfer-Encoding" in request.headers:
-        del request.headers["Content-Length"]
-    auth = SigV4Auth(Credentials(*key), "s3", "us-east-1")
-    auth._normalize_url_path = lambda path: path  # S3 signs the path as it is sent
-    auth.add_auth(request)
-    lines = [f"{method} {target} HTTP/1.1", f"Host: {HOST}", *map(": ".join, request.headers.items())]
-    return "\r\n".join([*lines, "", ""]).encode() + body
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import urllib3
 
 from raftfs import LocalCluster
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_notifications import wait_for
+from tests.support.polling import wait_for
 
 LIVENESS = ("/livez", "/minio/health/live")
 READINESS = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")

@@ -30,12 +30,12 @@ from raftfs.server.chunks.store import chunk_path
 from raftfs.server.local_replica import LocalReplica
 from raftfs.testing import LocalCluster
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_fast_path import exchange, signed
-from tests.server.api.test_fast_path import requires_fast_path
+from tests.interfaces.s3.gateway_pair import exchange, signed
+from tests.server.api.fast_path_servers import requires_fast_path
 from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster, wait_caught_up, wait_until
+from tests.support.commands import run_recover
 from tests.support.corruption import flip_bit_in_place
-from tests.system.operations.test_recover import run_recover
-from tests.system.operations.test_state_transfer import SHORT_LOG, oldest_segment
+from tests.system.operations.short_log import SHORT_LOG, oldest_segment
 
 pytestmark = requires_fast_path
 CHUNK = limits.CHUNK_BYTES

@@ -13,13 +13,7 @@ from standardwebhooks import Webhook as Verifier
 
 from raftfs_cli.main import run
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_notifications import (
-    Receiver,
-    configure,
-    notifying_gateway,
-    receiver,
-    rule,
-)
+from tests.interfaces.s3.webhooks import Receiver, configure, notifying_gateway, receiver, rule
 
 __all__ = ["receiver"]  # a fixture
 

@@ -13,16 +13,14 @@ from typing import Any
 import boto3
 import pytest
 import urllib3
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from tests.interfaces.s3.conftest import Endpoint, run_endpoint
-from tests.interfaces.s3.test_notifications import wait_for
+from tests.interfaces.s3.temporary_keys import NO_RETRIES, ROLE, s3_with
 from tests.support.identity_providers import CLIENT_ID, lemonldap, oidc_provider
 from tests.support.issuer import Issuer, new_key
-
-ROLE = "arn:aws:iam::000000000000:role/raftfs"
-NO_RETRIES = Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"})
+from tests.support.polling import wait_for
+from tests.support.s3_errors import error_of
 
 
 @pytest.fixture(scope="module")
@@ -58,21 +56,6 @@ def assume(gateway: Endpoint, jwt: str, **parameters: Any) -> Any:
     return sts(gateway).assume_role_with_web_identity(
         RoleArn=ROLE, RoleSessionName="job", WebIdentityToken=jwt, **parameters
     )
-
-
-def s3_with(gateway: Endpoint, response: Any, **options: Any) -> Any:
-    key = response["Credentials"]
-    return boto3.client(
-        "s3", endpoint_url=gateway.url, region_name="us-east-1", aws_access_key_id=key["AccessKeyId"],
-        aws_secret_access_key=key["SecretAccessKey"], aws_session_token=key["SessionToken"],
-        config=NO_RETRIES.merge(Config(**options)),
-    )  # fmt: skip
-
-
-def error_of(call: Any, *args: Any, **parameters: Any) -> tuple[str, str]:
-    with pytest.raises(ClientError) as caught:
-        call(*args, **parameters)
-    return caught.value.response["Error"]["Code"], caught.value.response["Error"]["Message"]
 
 
 def test_key_has_the_permissions_of_its_binding_until_that_is_deleted(gateway: Endpoint, issuer: Issuer) -> None:

@@ -16,12 +16,11 @@ from raftfs.interfaces.s3.notify.position import STATE_DIRECTORY
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_object_versions import set_versioning
-from tests.interfaces.s3.operations.test_objects import error_code
-from tests.interfaces.s3.test_assume_role import assume, sts
-from tests.interfaces.s3.test_notifications import PUT, Receiver, configure, receiver, rule, secret  # noqa: F401
-from tests.interfaces.s3.test_sts import s3_with
+from tests.interfaces.s3.operations.versioned_buckets import set_versioning
+from tests.interfaces.s3.temporary_keys import assume, s3_with, sts
+from tests.interfaces.s3.webhooks import PUT, Receiver, configure, receiver, rule, secret  # noqa: F401
 from tests.support.clusters import WAIT_S_MAX, wait_until
+from tests.support.s3_errors import error_code
 
 pytestmark = pytest.mark.cluster
 

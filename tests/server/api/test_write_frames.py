@@ -25,8 +25,8 @@ from raftfs.errors import AlreadyExists, ObjectLockNotEnabled, Unavailable
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ObjectLockRequest
 from raftfs.server.api.fast_path import _parse_put_headers
-from tests.server.api.test_fast_path import requires_fast_path, server_pair
-from tests.server.frontend.test_fast_path import counting_frontend, warm_up_fast_path
+from tests.server.api.fast_path_servers import requires_fast_path, server_pair
+from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH, ROOT
 

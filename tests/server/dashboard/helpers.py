@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import boto3
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.testing import LocalCluster
@@ -110,3 +111,14 @@ def axe_violations(browser: Browser) -> Any:
         AXE.read_text(encoding="utf-8") + "; return axe.run().then(found => found.violations.map(each => "
         "[each.id, each.nodes.map(node => node.html).slice(0, 3)]))"
     )
+
+
+def s3_client(endpoint: str, region: str, key_id: str, secret: str) -> Any:
+    return boto3.client(
+        "s3", endpoint_url=endpoint, region_name=region, aws_access_key_id=key_id, aws_secret_access_key=secret
+    )
+
+
+def log_out(browser: Browser) -> None:
+    browser.click("#logout")
+    browser.find("#token")

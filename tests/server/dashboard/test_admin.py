@@ -22,6 +22,7 @@ from tests.server.dashboard.helpers import (
     show_details,
     wait_for_dialog_to_close,
 )
+from tests.server.dashboard.layout_checks import OVERFLOW_PIXELS
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.http_requests import send
 from tests.support.processes import background_process
@@ -35,12 +36,6 @@ return import(new URL("ui/api/client.js", document.baseURI)).then(({getJson, tok
   return response;
 });
 """
-
-
-OVERFLOW_PIXELS = (
-    "const view = document.querySelector('.view:not([hidden])');"
-    "return view.offsetLeft + view.scrollWidth - document.documentElement.clientWidth"
-)
 
 
 def create_token(browser: Browser, name: str, kind: str, role: str, path: str) -> str:

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import boto3
 import pytest
 from selenium.webdriver.common.keys import Keys
 
@@ -18,8 +17,18 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
-from tests.server.dashboard.helpers import axe_violations, fill, log_in, row, show_details, submit, wait_for_events
-from tests.server.dashboard.test_mobile import OVERFLOWING, TOO_SMALL_TARGETS
+from tests.server.dashboard.helpers import (
+    axe_violations,
+    fill,
+    log_in,
+    log_out,
+    row,
+    s3_client,
+    show_details,
+    submit,
+    wait_for_events,
+)
+from tests.server.dashboard.layout_checks import OVERFLOWING, TOO_SMALL_TARGETS
 from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import send
 
@@ -36,12 +45,6 @@ def cluster(shared_browser: Browser) -> Iterator[LocalCluster]:
     with run_cluster(nodes=1, auth=True, s3=True) as cluster, cluster.client() as client:
         wait_until("the newest data format", lambda: client.admin.cluster.status().format == FORMAT_VERSION)
         yield cluster
-
-
-def s3_client(endpoint: str, region: str, key_id: str, secret: str) -> Any:
-    return boto3.client(
-        "s3", endpoint_url=endpoint, region_name=region, aws_access_key_id=key_id, aws_secret_access_key=secret
-    )
 
 
 @pytest.fixture(scope="module")
@@ -72,11 +75,6 @@ def create_s3_key(browser: Browser) -> None:
     fill(browser, "Name", "app")
     fill(browser, "Type", "S3 key")
     browser.click("dialog[open] button.main", "Create")
-
-
-def log_out(browser: Browser) -> None:
-    browser.click("#logout")
-    browser.find("#token")
 
 
 def test_bucket_is_created_configured_and_deleted(

@@ -17,7 +17,7 @@ from raftfs.server.state.commands import Envelope, SetLifecycle, encode
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import axe_violations, log_in
-from tests.server.dashboard.test_admin import OVERFLOW_PIXELS
+from tests.server.dashboard.layout_checks import OVERFLOW_PIXELS
 from tests.support.clusters import wait_until
 
 DAY_S = 86_400

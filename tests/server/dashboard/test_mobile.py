@@ -12,20 +12,10 @@ from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import ROW, axe_violations, log_in
+from tests.server.dashboard.layout_checks import OVERFLOWING, TOO_SMALL_TARGETS
 
 LONG_NAME = "a name that somebody gave to a file to remember everything about it, <b>the date and the place "
-OVERFLOWING = """
-return [...document.querySelectorAll('main, .view, .panel, dialog[open], .top, figcaption')]
-  .filter(each => each.checkVisibility() && each.scrollWidth > each.clientWidth + 1)
-  .map(each => each.className || each.id);
-"""
 HAS_CONTENT = "return document.querySelector('.view:not([hidden])').innerText.length > 50"
-TOO_SMALL_TARGETS = """
-return [...document.querySelectorAll('button, .button, nav a, select, input:not([type=checkbox])')].filter(each => {
-  const {width, height} = each.getBoundingClientRect();
-  return each.checkVisibility() && width > 2 && (height < 30 || width < 30);
-}).map(each => each.outerHTML);
-"""
 END_AFTER_ELLIPSIS = """
 const [name] = arguments, start = name.firstChild, end = getComputedStyle(name, '::after');
 const hasSpace = start.offsetWidth > 20 && start.offsetWidth + parseFloat(end.width) <= name.offsetWidth + 1;

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import io
 import struct
-import wave
 import zlib
 
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import axe_violations, log_in, show_details
+from tests.server.dashboard.sample_files import XSS_SCRIPT, silent_wav
 from tests.support.clusters import wait_until
-
-XSS_SCRIPT = "parent.document.title = document.title = 'owned'"
 
 
 def small_png() -> bytes:
@@ -25,14 +22,6 @@ def small_png() -> bytes:
     pixels = 2 * (b"\0" + 3 * b"\xff\x50\x00")
     head = struct.pack(">IIBBBBB", 3, 2, 8, 2, 0, 0, 0)
     return b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", head) + chunk(b"IDAT", zlib.compress(pixels)) + chunk(b"IEND", b"")
-
-
-def silent_wav(seconds: int) -> bytes:
-    file = io.BytesIO()
-    with wave.open(file, "wb") as out:
-        out.setparams((1, 2, 8000, 0, "NONE", "not compressed"))
-        out.writeframes(bytes(2 * 8000 * seconds))
-    return file.getvalue()
 
 
 def open_preview(browser: Browser, name: str, shown: str) -> None:

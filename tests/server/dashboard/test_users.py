@@ -19,9 +19,8 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
-from tests.server.dashboard.helpers import axe_violations, log_in, submit, wait_for_dialog_to_close
-from tests.server.dashboard.test_buckets import log_out, s3_client
-from tests.server.dashboard.test_mobile import OVERFLOWING, TOO_SMALL_TARGETS
+from tests.server.dashboard.helpers import axe_violations, log_in, log_out, s3_client, submit, wait_for_dialog_to_close
+from tests.server.dashboard.layout_checks import OVERFLOWING, TOO_SMALL_TARGETS
 from tests.support.clusters import run_cluster, wait_until
 
 STATEMENT = {"Effect": "Allow", "Action": "s3:Get*", "Resource": "arn:aws:s3:::photos/*"}

@@ -13,7 +13,7 @@ from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import ROW, axe_violations, log_in, wait_for_events
-from tests.server.dashboard.test_preview import XSS_SCRIPT, silent_wav
+from tests.server.dashboard.sample_files import XSS_SCRIPT, silent_wav
 from tests.support.clusters import wait_until
 
 NAME = f"{ROW} .name a"

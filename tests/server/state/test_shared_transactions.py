@@ -21,7 +21,7 @@ from raftfs.server.state.commands import Code
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import Driver, formats_with_rules
-from tests.server.state.test_machine import all_rows
+from tests.server.state.table_dump import all_rows
 from tests.support.seeds import choose_seed
 
 DIRECTORIES = ("/plain", "/plain/new", "/versioned", "/limited", "/locked", "/quota")

@@ -12,7 +12,7 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.cli.commands.admin.test_doctor import wait_for_findings
+from tests.cli.commands.admin.doctor_reports import wait_for_findings
 from tests.support.clusters import run_cluster, status_or_none, wait_caught_up, wait_until
 from tests.support.http_requests import send
 

@@ -17,7 +17,7 @@ from raftfs.errors import StorageFull
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, fill_disk
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 DESTRUCTIVE_ADVICE = ("history_age_s", "delete files", "trash empty")
 

@@ -22,7 +22,7 @@ from raftfs.config import FrontendConfig
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.frontend.app import Frontend
-from tests.server.consensus.transport.test_peer_port import until
+from tests.support.polling import until
 from tests.support.ports import free_address
 from tests.support.slow_network import MBIT, SlowNetwork
 

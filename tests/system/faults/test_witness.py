@@ -18,8 +18,9 @@ from raftfs.errors import NotFound, StorageFull, UnknownOutcome
 from raftfs.models import WitnessReport
 from raftfs.testing import LocalCluster
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
+from tests.support.commands import run_cli
 from tests.support.host_resources import MIB
-from tests.system.faults.test_full_disk import run_cli, small_disk
+from tests.support.small_disks import small_disk
 
 pytestmark = pytest.mark.deep
 

@@ -1,6 +1,7 @@
 """Backups of real clusters: under concurrent writes, across leader failures, onto full disks, interrupted and resumed.
 
-``tests/copying/backup`` covers backup contents, corruption and rejected restores. These tests need real processes and disks.
+``tests/copying/backup`` covers backup contents, corruption and rejected restores. These tests need real processes
+and disks.
 """
 
 from __future__ import annotations

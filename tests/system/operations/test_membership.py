@@ -19,7 +19,7 @@ from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, 
 from tests.support.http_requests import status_of
 from tests.support.seeds import next_seed
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
-from tests.system.operations.test_state_transfer import SHORT_LOG
+from tests.system.operations.short_log import SHORT_LOG
 
 
 def role(cluster: LocalCluster, node: str, *, seen_by: str | None = None) -> str | None:

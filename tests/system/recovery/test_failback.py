@@ -12,8 +12,8 @@ from deltalake import DeltaTable, QueryBuilder, write_deltalake
 
 from raftfs import LocalCluster
 from tests.system.recovery.s3_applications import AccessKey
+from tests.system.recovery.site_comparison import describe, replicate
 from tests.system.recovery.sites import empty_cluster
-from tests.system.recovery.test_deletions import describe, replicate
 
 
 class Sites(NamedTuple):

@@ -16,7 +16,7 @@ from tests.support.clusters import wait_until
 from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.issuer import Issuer
-from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.system.recovery.exclusions import AFTER_IMPORT, AFTER_RECOVERY
 from tests.system.recovery.procedures import Command, Operator
 from tests.system.recovery.responses import Responses

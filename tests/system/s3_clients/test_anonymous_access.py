@@ -9,8 +9,8 @@ import urllib3
 
 from raftfs import Client
 from raftfs.common.buckets import PublicAccessBlock
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 def test_mc_anonymous_sets_reads_back_and_removes_policies(run: Shell, fs: Client) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from raftfs import Client
 from raftfs.models.lifecycle import LifecycleRule
+from tests.system.s3_clients.client_setup import run_python, use_mc, use_s3cmd
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import run_python, use_mc, use_s3cmd
 
 DAY_S = 86_400
 

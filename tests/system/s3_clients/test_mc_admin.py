@@ -9,8 +9,8 @@ import pytest
 
 from raftfs import Client, LocalCluster
 from tests.support.http_requests import send
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 def add_alias(run: Shell, alias: str, key: str, secret: str) -> None:

@@ -13,12 +13,12 @@ from typing import NamedTuple
 import pytest
 
 from tests.interfaces.s3.conftest import run_endpoint
-from tests.interfaces.s3.test_notifications import Receiver, notifying_gateway, receiver, secret
+from tests.interfaces.s3.webhooks import Receiver, notifying_gateway, receiver, secret
 from tests.support.iam_policies import allow, policy
 from tests.support.repository import ROOT
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 __all__ = ["receiver", "secret"]
 

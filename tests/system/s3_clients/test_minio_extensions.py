@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from raftfs import Client
-from tests.interfaces.s3.test_notifications import wait_for
+from tests.support.polling import wait_for
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 @contextmanager

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from raftfs import Client, ObjectLock
+from tests.system.s3_clients.client_setup import local_files, run_python, stored_files, use_mc
 from tests.system.s3_clients.conftest import FILES, Shell
-from tests.system.s3_clients.test_matrix import local_files, run_python, stored_files, use_mc
 
 
 def lock_of(fs: Client, run: Shell, key: str) -> ObjectLock:

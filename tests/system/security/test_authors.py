@@ -14,19 +14,9 @@ from raftfs import Client, errors, limits
 from raftfs.common.protocol.headers import AUTHOR, WANTS_AUTHORS
 from raftfs.models import Author
 from tests.interfaces.mount.conftest import skip_unless_mountable
-from tests.system.security.test_permissions_by_interface import (
-    INTERFACES,
-    S3,
-    Api,
-    Cli,
-    Interface,
-    Key,
-    Mount,
-    Servers,
-    Webdav,
-)
-from tests.system.security.test_permissions_by_interface import enter as enter
-from tests.system.security.test_permissions_by_interface import servers as servers
+from tests.system.security.interface_callers import INTERFACES, S3, Api, Cli, Interface, Key, Mount, Servers, Webdav
+from tests.system.security.interface_callers import enter as enter
+from tests.system.security.interface_callers import servers as servers
 from tests.system.security.token_requests import ROOT
 
 WRITER, ADMINISTRATOR = Author(type="token", name="writer"), Author(type="token", name="administrator")

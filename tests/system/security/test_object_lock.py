@@ -15,16 +15,9 @@ from fsspec import filesystem
 
 from raftfs import Client, Entry, errors
 from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
-from tests.system.security.test_permissions_by_interface import (
-    S3,
-    Api,
-    Cli,
-    Key,
-    Rejected,
-    Servers,
-    Webdav,
-    servers,  # noqa: F401
-)
+from tests.system.security.interface_callers import S3, Api, Cli, Key, Rejected, Servers, Webdav, servers
+
+__all__ = ["servers"]  # fixture
 from tests.system.security.token_requests import ROOT
 
 DATA = b"the only copy"
@@ -49,7 +42,7 @@ class Vault(NamedTuple):
 
 
 @pytest.fixture
-def vault(servers: Servers, request: pytest.FixtureRequest) -> Iterator[Vault]:  # noqa: F811
+def vault(servers: Servers, request: pytest.FixtureRequest) -> Iterator[Vault]:
     """Afterwards, the file must have been deleted, but its locked version must be intact."""
     path = f"/{request.node.name.split('_')[1]}-vault"
     with Client(servers.node, token=ROOT) as fs:

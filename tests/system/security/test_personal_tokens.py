@@ -18,7 +18,7 @@ from raftfs.copying.replication import promote
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
 from tests.copying.replication.standby_checker import catch_up
-from tests.system.security.test_sign_in import Site, assert_revoked, issuer, site
+from tests.system.security.sign_in_site import Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH
 
 __all__ = ["issuer", "site"]

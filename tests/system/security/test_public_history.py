@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
@@ -20,7 +19,7 @@ from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 async def fs(tmp_path: Path) -> AsyncIterator[AsyncClient]:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
-        AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
+        AsyncClient(cluster.urls, token=ROOT) as fs,
     ):
         for name in ("a", "b/1", "b/2", "c", "z-secret"):
             await fs.write(f"/site/{name}", b"secret", metadata={"note": "secret"}, parents=True)

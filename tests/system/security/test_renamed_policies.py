@@ -9,7 +9,7 @@ from raftfs import HistoryPolicy, errors
 from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from tests.system.security.test_sign_in import Site, issuer, site
+from tests.system.security.sign_in_site import Site, issuer, site
 
 __all__ = ["issuer", "site"]
 

@@ -15,7 +15,7 @@ from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_fast_path import exchange, signed
+from tests.interfaces.s3.gateway_pair import exchange, signed
 from tests.system.security.nodes import tls_cluster
 from tests.system.security.token_requests import AUTH, ROOT, send
 from tests.system.tls.invalid_certificates import valid_certificate

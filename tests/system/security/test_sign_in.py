@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import pytest
 
-from raftfs import AsyncClient, Credential, errors, limits
+from raftfs import Credential, errors, limits
 from raftfs.client.doctor import diagnose
 from raftfs.client.http.request import Request, json_request
 from raftfs.config import FrontendConfig
@@ -23,58 +21,10 @@ from raftfs.models.sign_in import Binding, BindingRequest
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.issuer import DISCOVERY, Issuer, new_key
+from tests.system.security.sign_in_site import FLOW, Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH, ROOT
 
-FLOW = {"code_verifier": "v" * 43, "redirect_uri": "http://127.0.0.1/callback", "nonce": "n1"}
-
-
-class Site:
-    """A cluster with the providers "company" and "pods". All clients use the last node."""
-
-    def __init__(self, cluster: InProcessCluster, issuer: Issuer, stack: AsyncExitStack) -> None:
-        self.cluster, self.issuer, self.url, self._stack = cluster, issuer, cluster.urls[-1], stack
-        self.admin, self.anonymous = self.client(ROOT), self.client(None)
-
-    def client(self, token: str | Credential | None) -> AsyncClient:
-        client = AsyncClient(self.url, token=token.secret if isinstance(token, Credential) else token, direct=False)
-        self._stack.push_async_callback(client.close)
-        return client
-
-    async def sign_in(self, **person: Any) -> Credential:
-        self.issuer.person |= person
-        return await self.anonymous.auth.login_with_code("company", self.issuer.authorize(**FLOW), **FLOW)
-
-    async def post(self, body: dict[str, Any], **headers: str) -> aiohttp.ClientResponse:
-        async with aiohttp.request("POST", f"{self.url}/v1/session", json=body, headers=headers) as response:
-            await response.read()
-            return response
-
-    @property
-    def log_index(self) -> int:
-        return self.cluster.nodes["n1"].service.reader.applied_position().index
-
-
-@pytest.fixture
-def issuer() -> Iterator[Issuer]:
-    with Issuer() as issuer:
-        yield issuer
-
-
-@pytest.fixture
-async def site(tmp_path: Path, issuer: Issuer, request: pytest.FixtureRequest) -> AsyncIterator[Site]:
-    providers = [issuer.provider(), issuer.provider("pods", client_id=None, audiences=["files"])]
-    auth = AUTH.model_copy(update={"providers": providers})
-    async with AsyncExitStack() as stack:
-        cluster = InProcessCluster(tmp_path, auth=auth, **getattr(request, "param", {"nodes": 1}))
-        site = Site(await stack.enter_async_context(cluster), issuer, stack)
-        if "version" not in getattr(request, "param", {}):
-            await site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
-        yield site
-
-
-async def assert_revoked(client: AsyncClient) -> None:
-    with pytest.raises(errors.Unauthorized):
-        await client.stat("/")
+__all__ = ["issuer", "site"]  # fixtures
 
 
 @pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
@@ -340,9 +290,13 @@ async def test_personal_keys_belong_to_their_person(site: Site) -> None:
     assert [one.kind for one in await site.admin.admin.tokens.list_person("company:u1")] == ["personal_key", "session"]
     assert (len(await site.admin.admin.tokens.list_person()), await site.admin.admin.tokens.list()) == (3, [])
     for forbidden in (
-        owner.auth.create_key("wider", ["writer:/"]), key.auth.create_key("child"), key.auth.list_keys(), key.auth.logout(),
-        other.admin.tokens.revoke(created.name), key.admin.tokens.revoke((await owner.auth.whoami()).name or ""),
-    ):  # fmt: skip
+        owner.auth.create_key("wider", ["writer:/"]),
+        key.auth.create_key("child"),
+        key.auth.list_keys(),
+        key.auth.logout(),
+        other.admin.tokens.revoke(created.name),
+        key.admin.tokens.revoke((await owner.auth.whoami()).name or ""),
+    ):
         with pytest.raises(errors.Forbidden):
             await forbidden
     with pytest.raises(errors.InvalidRequest, match="invalid label 'my laptop'"):

@@ -12,7 +12,7 @@ from raftfs.common.net.tokens import make_token, s3_token
 from raftfs.server.state import Reader, commands
 from raftfs.server.state.access.tokens import find_token
 from tests.support.iam_policies import allow, policy
-from tests.system.security.test_sign_in import Site, issuer, site
+from tests.system.security.sign_in_site import Site, issuer, site
 from tests.system.security.token_requests import sha256
 
 __all__ = ["issuer", "site"]

@@ -31,7 +31,7 @@ from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.releases import RELEASES, extract_release
-from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_traffic
 
 __all__ = ["clusters"]

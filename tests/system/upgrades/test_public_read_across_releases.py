@@ -10,10 +10,10 @@ import urllib3
 from raftfs import errors
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing import LocalCluster
-from tests.interfaces.s3.operations.test_objects import error_code
 from tests.support.clusters import wait_until
 from tests.support.releases import extract_release
-from tests.system.upgrades.test_slices_across_releases import s3_client
+from tests.support.s3_errors import error_code
+from tests.system.upgrades.gateway_clients import s3_client
 
 
 @pytest.mark.deep

@@ -24,7 +24,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.provisioning.connection_file import save_automatically
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
-from tests.cli.terminal.test_confirmation import terminal
+from tests.cli.terminal.typed_answers import terminal
 
 Run = Callable[[str], CliResult]
 

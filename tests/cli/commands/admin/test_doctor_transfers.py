@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.cli.commands.admin.test_doctor import findings_about
+from tests.cli.commands.admin.doctor_reports import findings_about
 from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
 from tests.support.host_resources import MIB, count_open_uploads
 from tests.support.releases import extract_release

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -95,15 +96,15 @@ def test_one_way_sync_with_delete_replaces_symlinks_to_files(pair: SyncPair, out
     assert (read(pair.here), read(outside)) == (pair.read_remote(), OUTSIDE)
 
 
-@pytest.mark.parametrize("call", ["sync_get", "get_tree"])
+@pytest.mark.parametrize("call", ["sync.get", "get_tree"])
 def test_downloads_without_delete_write_through_symlinks(pair: SyncPair, outside: Path, call: str) -> None:
     """This matches ``cp``, and existing programs rely on it when their destination links to a larger disk."""
     pair.write_remote("file", "changed")
     pair.write_remote("dir/new", "new")
     pair.remove_remote("dir/deep")
-    getattr(pair.fs, call)(pair.top, pair.here)
+    attrgetter(call)(pair.fs)(pair.top, pair.here)
     assert read(outside) == OUTSIDE | {"file": "changed", "dir/new": "new"}
     pair.write_remote("dir/deep", "a file in the place of a directory")
     with pytest.raises((errors.Conflict, OSError)):
-        getattr(pair.fs, call)(pair.top, pair.here)
+        attrgetter(call)(pair.fs)(pair.top, pair.here)
     assert read(outside)["dir/deep/b"] == "b"

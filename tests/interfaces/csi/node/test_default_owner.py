@@ -11,7 +11,7 @@ import pytest
 from raftfs.interfaces.csi.node.default_owner import owner_options_for
 from raftfs.interfaces.csi.node.staged_volume import MountSpec, StagedVolume
 from tests.interfaces.csi.node.machine import Machine
-from tests.interfaces.mount.test_posix import as_user, portable_stat
+from tests.interfaces.mount.system_calls import as_user, portable_stat
 
 OPENSHIFT_ID = 1_000_680_000
 TEAM, OTHER_TEAM = 2000, 3000

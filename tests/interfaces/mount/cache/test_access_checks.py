@@ -23,9 +23,9 @@ import pytest
 from raftfs import Client, limits
 from raftfs.common.disk.file_attributes import SYMLINK_TYPE, mode_text, parse_mode
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE
-from tests.interfaces.mount.cache.test_invalidation import WatchProxy
+from tests.interfaces.mount.cache.watch_proxy import WatchProxy
 from tests.interfaces.mount.conftest import SharedDirectory, wait_until_mounted
-from tests.interfaces.mount.test_posix import ADA, BOB, as_user, libc
+from tests.interfaces.mount.system_calls import ADA, BOB, as_user, libc
 from tests.support.clusters import wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.getuid() != 0, reason="only root may act for others")]

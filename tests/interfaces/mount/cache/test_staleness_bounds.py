@@ -18,7 +18,7 @@ import pytest
 
 from raftfs import Client, limits
 from raftfs.common.http.fast_path import FAST_PATH_VARIABLE
-from tests.interfaces.mount.cache.test_invalidation import WatchProxy
+from tests.interfaces.mount.cache.watch_proxy import WatchProxy
 from tests.interfaces.mount.conftest import DEAD_MOUNT_ERRNOS, SharedDirectory, wait_until_mounted
 from tests.support.clusters import wait_until
 

@@ -21,7 +21,7 @@ from raftfs import Client, LocalCluster
 from raftfs.common.disk.file_attributes import read_attributes
 from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, list_unsaved
 from tests.interfaces.mount.conftest import MountProcess
-from tests.interfaces.mount.test_faults import pause_nodes
+from tests.interfaces.mount.outages import pause_nodes
 from tests.support.clusters import wait_until
 
 pytestmark = pytest.mark.cluster

@@ -16,8 +16,8 @@ import pytest
 from raftfs import Client
 from raftfs.interfaces.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
-from tests.interfaces.mount.test_faults import fsync_directory
-from tests.interfaces.mount.test_programs import create_sample_tree
+from tests.interfaces.mount.programs import create_sample_tree
+from tests.interfaces.mount.system_calls import fsync_directory
 
 pytestmark = pytest.mark.cluster
 

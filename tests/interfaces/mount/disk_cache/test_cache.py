@@ -9,9 +9,8 @@ import random
 import shutil
 import stat
 import subprocess
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -20,27 +19,16 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.client.api.chunk_lists import ChunkWithOffset
 from raftfs.errors import ConfigError
-from raftfs.interfaces.mount.disk_cache.cache import CacheTimeouts, DiskCache
 from raftfs.interfaces.mount.disk_cache.chunk_file import ChunkRange
 from raftfs.interfaces.mount.disk_cache.directory import CacheDirectory
+from tests.interfaces.mount.disk_cache.caches import PATIENT, running_cache
 from tests.support.host_resources import MIB
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 DATA = random.Random(1).randbytes(200_000)
 CHUNK = ChunkWithOffset(0, blake3(DATA).hexdigest(), len(DATA))
 WHOLE = ChunkRange(CHUNK, 0, len(DATA))
 RECORD_BYTES = 32 * 1024 + 16
-PATIENT = CacheTimeouts(read_s=60, lock_s=60, listing_s=60)  # a busy machine must not cause misses
-
-
-@asynccontextmanager
-async def running_cache(directory: Path, timeouts: CacheTimeouts = PATIENT) -> AsyncIterator[DiskCache]:
-    cache = DiskCache(directory, 128 * MIB, timeouts)
-    try:
-        await cache.start()
-        yield cache
-    finally:
-        await cache.close()
 
 
 async def _store(directory: Path, data: bytes = DATA) -> None:

@@ -17,7 +17,7 @@ from raftfs.interfaces.mount.content.readahead import FileVersionReader
 from raftfs.interfaces.mount.disk_cache.cached_version import CachedVersion
 from raftfs.interfaces.mount.store_client import MountClient
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
-from tests.interfaces.mount.disk_cache.test_cache import PATIENT, running_cache
+from tests.interfaces.mount.disk_cache.caches import PATIENT, running_cache
 from tests.support.host_resources import MIB
 from tests.system.security.token_requests import AUTH, ROOT
 

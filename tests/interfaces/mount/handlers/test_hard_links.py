@@ -16,7 +16,7 @@ import pytest
 
 from raftfs import Client
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
-from tests.interfaces.mount.test_programs import run_program
+from tests.interfaces.mount.programs import run_program
 
 pytestmark = pytest.mark.cluster
 

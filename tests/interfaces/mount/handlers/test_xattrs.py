@@ -7,14 +7,9 @@ import os
 import pytest
 
 from tests.interfaces.mount.conftest import SharedDirectory
+from tests.interfaces.mount.handlers.xattr_names import NAMES
 
 pytestmark = pytest.mark.cluster
-
-NAMES = [
-    b"DosStream.Zone.Identifier:$DATA", b"dosstream.zone.identifier:$data", b"Case", b"case", b"a:b", b"a%3Ab", b"a:%",
-    b"a:%25", b"xattr:a:b", b"s3:sums", b"mode", b"uid", b"mtime", b"inode", b"\xff", b"\xfe", b"%FF", b" a\r\nb ",
-    "größe:名前".encode(), b"\xff" * 250, b"{DAV:}getetag", b"\x01",
-]  # fmt: skip
 
 
 def test_all_xattr_names_survive_a_write_and_a_rename(place: SharedDirectory) -> None:

@@ -5,21 +5,10 @@ from __future__ import annotations
 import fcntl
 import os
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
 
 from tests.interfaces.mount.conftest import SharedDirectory
 from tests.interfaces.mount.model_checking.trace import result_or_errno
-
-
-@contextmanager
-def open_directory(folder: Path) -> Iterator[int]:
-    directory = os.open(folder, os.O_RDONLY)
-    try:
-        yield directory
-    finally:
-        os.close(directory)
+from tests.interfaces.mount.system_calls import open_directory
 
 
 def test_the_flock_command_excludes_other_machines(place: SharedDirectory) -> None:

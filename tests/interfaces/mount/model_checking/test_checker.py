@@ -1,5 +1,5 @@
-"""Runs a few seeds of the random checks; ``python -m tests.interfaces.mount.model_checking.checker`` runs more. Also tests that
-the checker accepts a correct file system and detects lost data."""
+"""Runs a few seeds of the random checks; ``python -m tests.interfaces.mount.model_checking.checker`` runs more.
+Also tests that the checker accepts a correct file system and detects lost data."""
 
 from __future__ import annotations
 

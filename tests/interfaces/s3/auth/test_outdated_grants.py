@@ -13,7 +13,7 @@ from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.models import Grant
-from tests.interfaces.s3.auth.test_scope import SECRET, call_all_operations
+from tests.interfaces.s3.auth.all_operations import SECRET, call_all_operations
 from tests.interfaces.s3.conftest import Endpoint
 
 USER_SECRET = "the-secret-of-a-user"

@@ -19,14 +19,14 @@ from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config
 from raftfs.testing.ports import free_ports
-from tests.interfaces.s3.auth.test_scope import call_all_operations
+from tests.interfaces.s3.auth.all_operations import call_all_operations
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_anonymous_writes import policy
-from tests.interfaces.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
-from tests.interfaces.s3.test_notifications import wait_for
-from tests.server.api.test_fast_path import requires_fast_path
+from tests.interfaces.s3.gateway_pair import CountingServer, GatewayPair, exchange, signed
+from tests.interfaces.s3.operations.access_documents import policy
+from tests.server.api.fast_path_servers import requires_fast_path
 from tests.support import iam_policies
 from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.support.polling import wait_for
 from tests.support.s3_requests import DENIED, Key, Request
 
 without_access_control = pytest.mark.parametrize("ways", ["no access control"], indirect=True)

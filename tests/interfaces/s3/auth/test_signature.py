@@ -2,51 +2,26 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from multidict import CIMultiDict
 
-from raftfs.common import http
 from raftfs.interfaces.s3.auth import signature_v4
 from raftfs.interfaces.s3.auth.signature_v4 import EMPTY_SHA256
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import S3Request
+from tests.interfaces.s3.auth.example_requests import KEY, get_secret, release_bodies, request
 
-KEY, SECRET = "AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
+__all__ = ["release_bodies"]  # fixture
+
 NOW = datetime(2013, 5, 24, tzinfo=UTC)
 DATE = "20130524T000000Z"
 CREDENTIAL = f"{KEY}/20130524/us-east-1/s3/aws4_request"
 HOST = "examplebucket.s3.amazonaws.com"
 DATA = 66560 * b"a"
 SUM = "x-amz-checksum-crc32c:sOO8/Q=="
-
-
-_bodies: list[http.RequestBody] = []
-
-
-@pytest.fixture(autouse=True)
-def release_bodies() -> Iterator[None]:
-    """Release each body as a server would. Until then it counts towards the limit for the whole process."""
-    yield
-    while _bodies:
-        _bodies.pop().release()
-
-
-async def get_secret(access_key: str) -> str | None:
-    return SECRET if access_key == KEY else None
-
-
-def request(method: str, target: str, headers: dict[str, str], body: bytes = b"") -> S3Request:
-    """Build a request. In header names, ``_`` stands for ``-``."""
-    given = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
-    sent = http.RequestBody(len(body), data=body)
-    _bodies.append(sent)
-    call = http.Request(method, target, given, sent, timeout_s=5, clock=time.monotonic)
-    return S3Request(call, ["s3.amazonaws.com"])
 
 
 def signed(method: str, target: str, seed: str, host: str = HOST, body: bytes = b"", **headers: str) -> S3Request:

@@ -13,9 +13,9 @@ import pytest
 import urllib3
 
 from raftfs.interfaces.s3.auth import signature_v2
-from tests.interfaces.s3.auth.test_signature import KEY, get_secret, release_bodies, request
+from tests.interfaces.s3.auth.example_requests import KEY, get_secret, release_bodies, request
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.support.s3_errors import error_code
 
 __all__ = ["release_bodies"]
 

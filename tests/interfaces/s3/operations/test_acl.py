@@ -16,7 +16,8 @@ from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.access_documents import OWNER_GRANT, permissions
+from tests.support.s3_errors import error_code
 
 DENIED = ("AccessDenied", "403")
 
@@ -31,11 +32,6 @@ def everybody(endpoint: Endpoint) -> Any:
     return anonymous_client(endpoint.url)
 
 
-def permissions(found: Any) -> list[tuple[str, str]]:
-    return [(each["Grantee"]["Type"], each["Permission"]) for each in found["Grants"]]
-
-
-OWNER_GRANT = ("CanonicalUser", "FULL_CONTROL")
 READ_GRANT = ("Group", "READ")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -13,22 +12,9 @@ from botocore.exceptions import ClientError
 
 from raftfs import Client, errors
 from tests.interfaces.s3.conftest import Endpoint
+from tests.interfaces.s3.operations.access_documents import policy
 
 UPLOAD = ["PutObject", "DeleteObject", "AbortMultipartUpload", "ListMultipartUploadParts"]
-
-
-def policy(bucket: str, patterns: dict[str, list[str]]) -> str:
-    """Return a policy that allows these actions for each pattern; "" is the bucket itself."""
-    statements = [
-        {
-            "Effect": "Allow",
-            "Principal": "*",
-            "Action": [f"s3:{action}" for action in actions],
-            "Resource": f"arn:aws:s3:::{bucket}/{pattern}".removesuffix("/"),
-        }
-        for pattern, actions in patterns.items()
-    ]
-    return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 
 def outcome(call: Any, **arguments: Any) -> str:

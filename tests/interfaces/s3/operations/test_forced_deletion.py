@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError
 from raftfs import errors, limits
 from raftfs.interfaces.s3.call import S3GatewaySettings
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_notifications import notifying_gateway
+from tests.interfaces.s3.webhooks import notifying_gateway
 from tests.support.minio_sdk import signed_header
 
 KEYS = ["d/", "d/a", "d/e/f", "d-", "dab", "k"]

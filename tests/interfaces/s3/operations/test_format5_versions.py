@@ -13,8 +13,8 @@ from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.state.commands import SwitchFormat
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_object_versions import list_history, put, read, set_versioning
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.versioned_buckets import list_history, put, read, set_versioning
+from tests.support.s3_errors import error_code
 
 
 def use_format_5(s3: Any) -> list[str]:

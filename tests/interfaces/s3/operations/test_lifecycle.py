@@ -18,9 +18,8 @@ from raftfs.interfaces.s3.call import S3GatewaySettings
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.models.lifecycle import LifecycleRule
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_fast_path import GatewayPair, exchange, signed, ways
-from tests.interfaces.s3.test_fast_writes import write
-from tests.server.api.test_fast_path import requires_fast_path
+from tests.interfaces.s3.gateway_pair import GatewayPair, exchange, signed, ways, write
+from tests.server.api.fast_path_servers import requires_fast_path
 from tests.support.clusters import wait_until
 
 __all__ = ["ways"]

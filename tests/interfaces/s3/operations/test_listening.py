@@ -14,7 +14,7 @@ from minio.error import S3Error
 
 from raftfs.interfaces.s3.call import S3GatewaySettings
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_notifications import notifying_gateway
+from tests.interfaces.s3.webhooks import notifying_gateway
 from tests.support.minio_sdk import minio_client
 
 CREATED, REMOVED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*"

@@ -15,8 +15,8 @@ from raftfs.common.protocol.key_listing import KeyListingEntry
 from raftfs.interfaces.s3.operations.listing import object_listing_xml
 from raftfs.interfaces.s3.protocol.xml import ListedKey, escape, format_time, format_time_ms
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
-from tests.interfaces.s3.test_fast_path import exchange, signed
+from tests.interfaces.s3.gateway_pair import exchange, signed
+from tests.support.s3_errors import error_code
 
 KEYS = ["a-b", "a/b", "a/b-c", "a/c/d", "a0", "b+c d", "b/1", "b/2", "c", "c/", "ü/\U0001f600", "z&<>"]
 KEYS.remove("c")  # its path is the directory of "c/"

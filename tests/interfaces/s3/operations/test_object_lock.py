@@ -11,9 +11,9 @@ import urllib3
 from botocore.exceptions import ClientError
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_object_versions import list_history, set_versioning
-from tests.interfaces.s3.test_fast_path import exchange, signed
-from tests.interfaces.s3.test_notifications import wait_for
+from tests.interfaces.s3.gateway_pair import exchange, signed
+from tests.interfaces.s3.operations.versioned_buckets import list_history, set_versioning
+from tests.support.polling import wait_for
 
 EARLY, LATE = datetime(2139, 1, 1, tzinfo=UTC), datetime(2140, 1, 1, tzinfo=UTC)
 GOVERNED = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": LATE}

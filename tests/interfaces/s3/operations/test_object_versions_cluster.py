@@ -11,7 +11,14 @@ import pytest
 from botocore.config import Config
 
 from raftfs import LocalCluster
-from tests.interfaces.s3.operations import test_object_versions as one
+from tests.interfaces.s3.operations.version_checks import (
+    check_delete_markers,
+    check_deleting_the_latest_version,
+    check_deleting_unknown_versions,
+    check_workload,
+    run_random_workload,
+)
+from tests.interfaces.s3.operations.versioned_buckets import set_versioning
 
 pytestmark = pytest.mark.cluster
 
@@ -34,20 +41,20 @@ def s3(cluster: LocalCluster) -> Any:
 
 def versioned_bucket(s3: Any, name: str) -> str:
     s3.create_bucket(Bucket=name)
-    one.set_versioning(s3, name, "Enabled")
+    set_versioning(s3, name, "Enabled")
     return name
 
 
 def test_version_lifecycle_works_on_three_nodes(s3: Any) -> None:
-    one.test_deleting_the_latest_version_restores_the_previous_one(s3, versioned_bucket(s3, "old-versions"))
-    one.test_delete_markers_can_be_created_and_removed(s3, versioned_bucket(s3, "markers"))
-    one.test_deleting_unknown_versions_succeeds_unless_the_id_is_invalid(s3, versioned_bucket(s3, "nothing"))
+    check_deleting_the_latest_version(s3, versioned_bucket(s3, "old-versions"))
+    check_delete_markers(s3, versioned_bucket(s3, "markers"))
+    check_deleting_unknown_versions(s3, versioned_bucket(s3, "nothing"))
 
 
 def test_versions_stay_consistent_while_leaders_are_killed(s3: Any, cluster: LocalCluster) -> None:
     name = versioned_bucket(s3, "leaders")
     with ThreadPoolExecutor(3) as pool:
-        working = [pool.submit(one.run_random_workload, s3, name, seed, 150) for seed in range(3)]
+        working = [pool.submit(run_random_workload, s3, name, seed, 150) for seed in range(3)]
         for _ in range(2):
             leader = cluster.leader()
             cluster.kill(leader)
@@ -55,4 +62,4 @@ def test_versions_stay_consistent_while_leaders_are_killed(s3: Any, cluster: Loc
             cluster.start(leader)
         done = [each.result() for each in working]
     assert sum(map(len, done)) > 100, "most of it was done"
-    one.check_workload(s3, name, done, all_known=False)
+    check_workload(s3, name, done, all_known=False)

@@ -8,19 +8,12 @@ from typing import Any
 
 import pytest
 from boto3.s3.transfer import TransferConfig
-from botocore.exceptions import ClientError
 
 from raftfs import Slice, limits
 from tests.interfaces.s3.conftest import Endpoint
+from tests.support.s3_errors import error_code
 
 KEY = "a/b c+ü&%20.txt"
-
-
-def error_code(call: Any, **arguments: Any) -> str:
-    """Return the S3 error code with which a call is rejected."""
-    with pytest.raises(ClientError) as caught:
-        call(**arguments)
-    return str(caught.value.response["Error"]["Code"])
 
 
 def test_object_can_be_put_read_and_deleted_with_its_attributes(s3: Any, bucket: str, endpoint: Endpoint) -> None:

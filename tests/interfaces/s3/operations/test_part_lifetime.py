@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from raftfs import Slice, limits
 from tests.interfaces.s3.conftest import Endpoint, run_endpoint
-from tests.interfaces.s3.test_store_failures import failing_gateway
+from tests.interfaces.s3.store_failures import failing_gateway
 from tests.support.clusters import wait_until
 from tests.support.pruning import is_pruned
 

@@ -16,7 +16,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.interfaces.s3.bucket_settings import BucketSettingsCache
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.support.s3_errors import error_code
 
 KEYS = ("dir/a", "dir/sub/b", "dirx/c", "dir.txt", "top")
 

@@ -9,8 +9,8 @@ import pytest
 import urllib3
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
-from tests.interfaces.s3.test_fast_path import exchange, signed
+from tests.interfaces.s3.gateway_pair import exchange, signed
+from tests.support.s3_errors import error_code
 
 KEYS = ["top", "users-old", "users/1/photo", "users/2/photo", "users/é", "users0"]
 PREFIXES = [

@@ -12,8 +12,8 @@ import urllib3
 
 from raftfs import errors
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_acl import OWNER_GRANT, permissions
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.access_documents import OWNER_GRANT, permissions
+from tests.support.s3_errors import error_code
 
 FLAGS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 KEYS = ("flag", "old-share", "policy", "directory/k")

@@ -9,9 +9,9 @@ import pytest
 
 from raftfs.interfaces.s3.operations.multipart import PART_BYTES_MIN
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
 from tests.support import range_checks
 from tests.support.range_checks import DIGITS, Get, alternating, fetch
+from tests.support.s3_errors import error_code
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_object_versions import list_history, put, read, set_versioning
-from tests.interfaces.s3.operations.test_object_versions import versioned as versioned
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.versioned_buckets import list_history, put, read, set_versioning
+from tests.interfaces.s3.operations.versioned_buckets import versioned as versioned
+from tests.support.s3_errors import error_code
 
 
 def set_tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:

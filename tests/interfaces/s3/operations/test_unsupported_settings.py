@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.support.s3_errors import error_code
 
 NOT_CONFIGURED_ERRORS = {
     "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",

@@ -10,10 +10,10 @@ import pytest
 from raftfs import Client, errors
 from raftfs.models import Removal, Version
 from tests.interfaces.s3.conftest import Endpoint, run_endpoint
-from tests.interfaces.s3.operations.test_object_versions import list_history, put, read, set_versioning
-from tests.interfaces.s3.operations.test_object_versions import versioned as versioned
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.interfaces.s3.operations.versioned_buckets import list_history, put, read, set_versioning
+from tests.interfaces.s3.operations.versioned_buckets import versioned as versioned
 from tests.support.clusters import wait_until
+from tests.support.s3_errors import error_code
 
 
 def page_through(s3: Any, bucket: str) -> list[str]:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.protocol.test_file_attributes import send, webdav
+from tests.interfaces.s3.protocol.other_interfaces import send, webdav
 
 __all__ = ["webdav"]  # a fixture
 

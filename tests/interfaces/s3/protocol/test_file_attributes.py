@@ -6,45 +6,22 @@ import base64
 import http.client
 import os
 import time
-from collections.abc import Callable, Iterator
-from contextlib import closing
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import urlsplit
 
 import fsspec
 import pytest
 
 from raftfs import Client, limits
-from raftfs.client.blocking.loop_thread import EventLoopThread
-from raftfs.client.caller_authenticator import CallerAuthenticator
-from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from tests.interfaces.s3.conftest import Endpoint
+from tests.interfaces.s3.protocol.other_interfaces import send, webdav
+
+__all__ = ["webdav"]  # fixture
 
 PRIVATE = {"mode": "0100600", "uid": "1000", "gid": "100"}
 OUTDATED = {"mtime": "1000000000", "ctime": "1000000000", "md5chksum": "b2xk", "s3:sums": "3 0123"}
-
-
-def send(url: str, method: str, target: str, body: bytes = b"", **headers: str | bytes) -> http.client.HTTPResponse:
-    """Send one request, and return its response after reading the body. In headers, ``_`` stands for ``-``."""
-    with closing(http.client.HTTPConnection(urlsplit(url).netloc, timeout=60)) as connection:
-        connection.request(method, target, body, {name.replace("_", "-"): value for name, value in headers.items()})
-        response = connection.getresponse()
-        response.read()
-        return response
-
-
-@pytest.fixture(scope="module")
-def webdav(endpoint: Endpoint) -> Iterator[str]:
-    thread, server = (
-        EventLoopThread(),
-        WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(endpoint.fs.options)),
-    )
-    thread.run(server.__aenter__())
-    yield server.url
-    thread.run(server.__aexit__(None, None, None))
-    thread.stop()
 
 
 class TargetFile(NamedTuple):

@@ -12,7 +12,7 @@ import urllib3
 
 from raftfs.limits import S3_IGNORED_NAMES_MAX
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.test_fast_path import exchange, signed
+from tests.interfaces.s3.gateway_pair import exchange, signed
 
 
 def test_each_ignored_name_is_logged_once_without_its_value(

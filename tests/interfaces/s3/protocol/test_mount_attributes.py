@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from raftfs.interfaces.mount.handlers import xattrs
-from tests.interfaces.mount.handlers.test_xattrs import NAMES
+from tests.interfaces.mount.handlers.xattr_names import NAMES
 from tests.interfaces.s3.conftest import Endpoint
 
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Any
 from xml.sax.saxutils import escape
 
-import botocore.session
 import pytest
 from multidict import CIMultiDict
 
@@ -18,8 +17,8 @@ from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.documents import SCHEMAS
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import SUBRESOURCES, S3Request
+from tests.interfaces.s3.protocol.service_model import MODEL
 
-MODEL = botocore.session.get_session().get_service_model("s3")
 OPERATIONS = sorted(BY_NAME.keys() & set(MODEL.operation_names))  # the model lacks POST forms and MinIO's operations
 HARMLESS_HEADERS = {
     "amz-sdk-invocation-id": "6c4b", "amz-sdk-request": "attempt=1; max=3", "x-amz-date": "20260131T000000Z",

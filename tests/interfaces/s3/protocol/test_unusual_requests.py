@@ -20,7 +20,7 @@ from minio.error import MinioException
 from minio.versioningconfig import VersioningConfig
 
 from tests.interfaces.s3.conftest import Endpoint
-from tests.interfaces.s3.operations.test_objects import error_code
+from tests.support.s3_errors import error_code
 
 PARTS = [b"a" * (5 << 20), b"bc"]
 CHECKSUM_FUNCTIONS = {

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 
@@ -16,39 +15,17 @@ from raftfs.copying.replication.target import read_status
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
-from raftfs.models.undo import UndoResult
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
-from tests.system.security.token_requests import AUTH, ROOT, send
+from tests.server.api.files.undo_site import Site, results, site, write_all
+from tests.system.security.token_requests import ROOT, send
+
+__all__ = ["site"]  # fixture
 
 DAY_MS = 86_400_000
 with_seeds = pytest.mark.parametrize(
     "seeds", [range(1), pytest.param(range(1, 150), marks=pytest.mark.deep)], ids=["few", "many"]
 )
-
-
-class Site(NamedTuple):
-    cluster: InProcessCluster
-    admin: AsyncClient
-    thief: AsyncClient
-    other: AsyncClient
-
-
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with AsyncExitStack() as stack:
-        cluster = await stack.enter_async_context(InProcessCluster(tmp_path, nodes=1, auth=AUTH))
-        clients = [await stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT))]
-        for name in ("thief", "other"):
-            token = await clients[0].admin.tokens.create(name, ["writer:/", "admin:/d/tree"])  # which gets a quota
-            clients.append(await stack.enter_async_context(AsyncClient(cluster.urls[0], token=token)))
-        yield Site(cluster, *clients)
-
-
-async def write_all(client: AsyncClient, *paths: str, data: bytes = b"") -> int:
-    for path in paths:
-        await client.write(path, data or path.encode(), parents=True)
-    return await client.revision()
 
 
 async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
@@ -58,10 +35,6 @@ async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -
             add_random_operation(txn, rng)
         with suppress(*EXPECTED_ERRORS):
             await client.commit(txn)
-
-
-def results(done: UndoResult) -> dict[str, str]:
-    return {one.path: one.result for one in done.changes}
 
 
 async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site: Site) -> None:

@@ -6,7 +6,7 @@ from raftfs import Transaction
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.server.state.commands import Envelope, Expire, SourceFile, encode
-from tests.server.api.files.test_undo import Site, results, site, write_all
+from tests.server.api.files.undo_site import Site, results, site, write_all
 
 __all__ = ["site"]
 

@@ -30,20 +30,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.files.snapshots import load_snapshots
 from tests.server.state.driver import Driver, chunk
-
-DAY_MS = 24 * 3600 * 1000
-
-
-def prune_all(driver: Driver, after_ms: int = 0) -> int:
-    """Advance the clock, prune until nothing is due, and return the number of steps."""
-    driver.now_ms += after_ms
-    steps = 0
-    while driver.reader.is_prune_due(driver.now_ms + 1):
-        result = driver.do(Prune())
-        assert result.code is Code.OK
-        assert result.pruned > 0
-        steps += 1
-    return steps
+from tests.server.state.history.pruning import DAY_MS, prune_all
 
 
 def history_of(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
