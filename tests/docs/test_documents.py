@@ -104,7 +104,7 @@ def minio_with_buckets(reader: ExampleRunner) -> Iterator[None]:
         statement = {"Effect": "Allow", "Action": ["s3:*"], "Resource": resources}
         admin.policy_add("reports", policy={"Version": "2012-10-17", "Statement": [statement]})
         admin.user_add("billing", "billing-secret")
-        admin.admin.policies.set("reports", user="billing")
+        admin.policy_set("reports", user="billing")
         variables = {
             "MINIO": options["endpoint_url"],
             "MINIO_DATA": directory / "data",

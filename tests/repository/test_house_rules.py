@@ -162,9 +162,10 @@ TESTS_WITH_EARLIER_NAMES = (
 )
 AMBIGUOUS_NAMES = {
     "bucket_policy", "create_bucket", "delete_bucket", "find_version", "history_policy", "locked_versions",
-    "revision_at", "set_object_lock_config", "set_public", "set_quota",
+    "policy_list", "policy_set", "revision_at", "set_bucket_policy", "set_object_lock_config", "set_public",
+    "set_quota", "user_list",
 }  # fmt: skip
-"""Other objects have these methods too, such as boto3's clients and transactions. The same goes for single words."""
+"""Other objects have these methods too, such as S3 clients and transactions. The same goes for single words."""
 
 
 def new_names_are_used_in_tests(source: SourceFile) -> Iterator[str]:

@@ -23,7 +23,7 @@ from raftfs.limits import (
 from tests.common.http.echo_server import BODY, EchoApp, url
 from tests.support.raw_http import read_response, request, send_raw
 
-__all__ = ["url"]  # fixture
+__all__ = ["url"]  # a fixture
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 

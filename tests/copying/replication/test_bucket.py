@@ -17,7 +17,7 @@ from tests.copying.replication.bucket_targets import ONE_CHUNK_ONLY, catch_up, e
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation
 from tests.interfaces.s3.conftest import bucket, run_endpoint, s3  # noqa: F401
 
-__all__ = ["source"]  # fixture
+__all__ = ["source"]  # a fixture
 
 CHUNK = limits.CHUNK_BYTES
 

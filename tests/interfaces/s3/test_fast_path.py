@@ -16,7 +16,7 @@ from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.gateway_pair import GatewayPair, exchange, same_response, signed, ways
 from tests.server.api.fast_path_servers import requires_fast_path
 
-__all__ = ["ways"]  # fixture
+__all__ = ["ways"]  # a fixture
 
 pytestmark = requires_fast_path
 

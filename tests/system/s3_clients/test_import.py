@@ -38,7 +38,7 @@ from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
 from tests.system.s3_clients.migrations import ODD_KEYS, Migration, Minio, changes, gateway, in_days
 
-__all__ = ["gateway"]  # fixture
+__all__ = ["gateway"]  # a fixture
 
 
 @pytest.fixture(scope="module")

@@ -73,10 +73,10 @@ def source(tmp_path: Path) -> Iterator[tuple[str, MinioAdmin]]:
         for name, policies in USERS.items():
             admin.user_add(name, f"{name}-secret")
             if policies:
-                admin.admin.policies.set(policies, user=name)
+                admin.policy_set(policies, user=name)
         admin.user_disable("disabled")
         admin.group_add("team", ["member"])
-        admin.admin.policies.set("app", group="team")
+        admin.policy_set("app", group="team")
         admin.group_add("former", ["suspended"])
         admin.group_disable("former")
         credentials = StaticProvider("plain", "plain-secret")

@@ -16,9 +16,9 @@ from fsspec import filesystem
 from raftfs import Client, Entry, errors
 from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 from tests.system.security.interface_callers import S3, Api, Cli, Key, Rejected, Servers, Webdav, servers
-
-__all__ = ["servers"]  # fixture
 from tests.system.security.token_requests import ROOT
+
+__all__ = ["servers"]  # a fixture
 
 DATA = b"the only copy"
 

@@ -24,7 +24,7 @@ def authorize(client: Client, name: str, provider: IdentityProvider, user: str) 
         "response_type": "code", "client_id": CLIENT_ID, "scope": " ".join(SCOPES), "nonce": FLOW["nonce"],
         "redirect_uri": FLOW["redirect_uri"], "code_challenge": challenge, "code_challenge_method": "S256",
     }  # fmt: skip
-    redirect = provider.log_in(f"{client.provider(name).authorization_endpoint}?{urlencode(query)}", user)
+    redirect = provider.log_in(f"{client.auth.provider(name).authorization_endpoint}?{urlencode(query)}", user)
     return parse_qs(urlsplit(redirect).query)["code"][0]
 
 

@@ -14,7 +14,7 @@ from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import S3Request
 from tests.interfaces.s3.auth.example_requests import KEY, get_secret, release_bodies, request
 
-__all__ = ["release_bodies"]  # fixture
+__all__ = ["release_bodies"]  # a fixture
 
 NOW = datetime(2013, 5, 24, tzinfo=UTC)
 DATE = "20130524T000000Z"

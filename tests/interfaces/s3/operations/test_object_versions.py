@@ -21,7 +21,7 @@ from tests.interfaces.s3.operations.version_checks import (
 from tests.interfaces.s3.operations.versioned_buckets import list_history, put, read, set_versioning, versioned
 from tests.support.s3_errors import error_code
 
-__all__ = ["versioned"]  # fixture
+__all__ = ["versioned"]  # a fixture
 
 
 def test_deleting_the_latest_version_restores_the_previous_one(s3: Any, versioned: str) -> None:

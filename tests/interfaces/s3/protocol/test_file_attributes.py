@@ -18,7 +18,7 @@ from raftfs_cli.main import run
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.protocol.other_interfaces import send, webdav
 
-__all__ = ["webdav"]  # fixture
+__all__ = ["webdav"]  # a fixture
 
 PRIVATE = {"mode": "0100600", "uid": "1000", "gid": "100"}
 OUTDATED = {"mtime": "1000000000", "ctime": "1000000000", "md5chksum": "b2xk", "s3:sums": "3 0123"}

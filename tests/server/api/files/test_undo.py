@@ -20,7 +20,7 @@ from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_rando
 from tests.server.api.files.undo_site import Site, results, site, write_all
 from tests.system.security.token_requests import ROOT, send
 
-__all__ = ["site"]  # fixture
+__all__ = ["site"]  # a fixture
 
 DAY_MS = 86_400_000
 with_seeds = pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from tests.server.consensus.harness.plain_cluster import PySyncObjCluster, virtu
 from tests.server.consensus.harness.schedules import RandomSchedule
 from tests.support.stages import seed_batches
 
-__all__ = ["quiet"]  # fixture
+__all__ = ["quiet"]  # a fixture
 
 PYSYNCOBJ_SEEDS = range(24)
 

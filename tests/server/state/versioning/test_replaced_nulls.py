@@ -8,7 +8,7 @@ from raftfs.server.state.commands import Forget, HistoryPolicy, Remove, Rename, 
 from tests.server.state.versioning.listed_ids import KEY, driver, shown_ids
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket, versioning
 
-__all__ = ["driver"]  # fixture
+__all__ = ["driver"]  # a fixture
 
 
 def write_and_snapshot(driver):

@@ -16,7 +16,7 @@ client = Minio(
 client.make_bucket(bucket, object_lock=True)
 client.fput_object(bucket, "free", "source/a")
 assert client.get_object_retention(bucket, "free") is None
-client.admin.retention.enable(bucket, ObjectLockConfig("GOVERNANCE", 3, DAYS))
+client.set_object_lock_config(bucket, ObjectLockConfig("GOVERNANCE", 3, DAYS))
 assert client.get_object_lock_config(bucket).duration == 3
 written = client.fput_object(
     bucket, "large", "source/x/large", part_size=5 << 20, retention=Retention("GOVERNANCE", until), legal_hold=True
