@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from raftfs import Slice, errors
-from raftfs.client import AsyncClient, Progress, Transaction
+from raftfs.client import AsyncClient, Progress
 from raftfs.client.export_pages import TreePage
 from raftfs.copying import backup
 from raftfs.copying.backup.archive.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
@@ -355,8 +355,7 @@ async def test_tar_backup_does_not_replace_a_file_that_appears_meanwhile(tmp_pat
 
 async def test_backups_within_one_second_are_listed_in_order(tmp_path: Path, client: AsyncClient) -> None:
     for floor in (9, 10):
-        tx = Transaction()
-        tx.revision_floor = floor
-        await client.commit(tx)
+        async with client.transaction() as tx:
+            tx.revision_floor = floor
         await backup.create(client, tmp_path / "b")
     assert [one.revision for one in backup.list_backups(tmp_path / "b")] == [9, 10]

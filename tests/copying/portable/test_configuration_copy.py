@@ -8,7 +8,6 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient, LifecycleRule, errors, limits
-from raftfs.client import Transaction
 from raftfs.common.buckets import PublicAccessBlock
 from raftfs.common.net.tokens import digest_of, make_token, s3_token
 from raftfs.copying.portable.configuration import (
@@ -373,10 +372,9 @@ async def test_export_continues_across_pages(clusters: Clusters) -> None:
     source = await clusters.start("a")
     names = [f"/b{number:05}" for number in range(limits.CONFIGURATION_PAGE_RECORDS_MAX + 1)]
     for start in range(0, len(names), limits.TRANSACTION_OPERATIONS_MAX):
-        transaction = Transaction()
-        for name in names[start : start + limits.TRANSACTION_OPERATIONS_MAX]:
-            transaction.mkdir(name)
-        await source.commit(transaction)
+        async with source.transaction() as transaction:
+            for name in names[start : start + limits.TRANSACTION_OPERATIONS_MAX]:
+                transaction.mkdir(name)
     await source.admin.quotas.set(names[-1], files_max=1)
     found = await export(source)
     assert [one.path for one in found.buckets] == names

@@ -23,7 +23,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from raftfs import errors, limits
-from raftfs.client import AsyncClient, Slice, Transaction
+from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import read_status
 from raftfs.fault_injection.nemesis.faults import Nemesis
 from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
@@ -127,10 +127,9 @@ class Site:
         elif kind < 0.225:  # too large for one transaction on the standby
             await client.trash.restore("/many", f"/{rng.choice('cd')}", replace=True)
         else:
-            txn = Transaction()
-            for _ in range(rng.choice([1, 1, 1, 2, 4])):
-                add_random_operation(txn, rng)
-            await client.commit(txn)
+            async with client.transaction() as txn:
+                for _ in range(rng.choice([1, 1, 1, 2, 4])):
+                    add_random_operation(txn, rng)
 
 
 class TwoSiteRun:

@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client import AsyncClient, Slice, Transaction
+from raftfs.client import AsyncClient, Slice
 from raftfs.copying.replication import ScheduledRateLimit
 from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
 from tests.copying.replication.bucket_targets import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source
@@ -43,11 +43,10 @@ async def test_bucket_matches_the_source_after_random_changes_and_interruptions(
     rng, roots = random.Random(seed), ("/b",) if seed % 3 == 2 else ("/",)
     for _ in range(4):
         for _ in range(25):
-            txn = Transaction()
-            for _ in range(rng.choice([1, 1, 2, 4])):
-                add_random_operation(txn, rng)
             with suppress(*EXPECTED_ERRORS):
-                await source.commit(txn)
+                async with source.transaction() as txn:
+                    for _ in range(rng.choice([1, 1, 2, 4])):
+                        add_random_operation(txn, rng)
         with suppress(TimeoutError):
             await asyncio.wait_for(follow_to_bucket(source, target, roots), rng.uniform(0.05, 0.3))
         await asyncio.sleep(0.2)  # let the requests in its threads finish

@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 
 from raftfs import ObjectLockRequest, errors
-from raftfs.client import AsyncClient, Transaction
+from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.request import json_request
 from raftfs.copying.replication import fail_back, follow, promote, read_status
@@ -189,9 +189,9 @@ async def test_own_object_lock_of_the_standby_does_not_stall_random_changes(site
     await source.set_metadata(f"{locked}/a", {"x": "2"}, content_type="text/html")
     for _ in range(5):
         for _ in range(8):
-            add_random_operation(txn := Transaction(), rng)
             with suppress(*EXPECTED_ERRORS):
-                await source.commit(txn)
+                async with source.transaction() as txn:
+                    add_random_operation(txn, rng)
         await catch_up(sites)
         expected, found = await read_tree(source), await read_tree(target)
         for path in {"/a", locked}:  # these directories stay

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from raftfs import errors, limits
-from raftfs.client import Slice, Transaction
+from raftfs.client import Slice
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.copying.replication import read_status
 from raftfs.copying.replication.bucket import follow_to_bucket, read_record
@@ -50,10 +50,9 @@ async def test_rotated_and_swapped_files_never_get_another_files_bytes(source, t
     for number in range(6):
         await source.write(f"/log.{number}", random_bytes(number))
     await catch_up(source, target)
-    txn = Transaction()
-    for old, new in [(3, 9), (2, 3), (1, 2), (0, 1), (4, 0), (5, 4), (0, 5)]:
-        txn.rename(f"/log.{old}", f"/log.{new}")
-    await source.commit(txn)
+    async with source.transaction() as txn:
+        for old, new in [(3, 9), (2, 3), (1, 2), (0, 1), (4, 0), (5, 4), (0, 5)]:
+            txn.rename(f"/log.{old}", f"/log.{new}")
     provider.written.clear()
     provider.requests.clear()
     await catch_up(source, target)
@@ -160,11 +159,11 @@ async def test_a_rejected_deletion_is_retried(source, target, provider):
 
 @pytest.mark.deep
 async def test_all_failures_are_retried_even_if_the_failure_list_overflows(source, target, provider):
-    txn, count = Transaction(), limits.FAILED_PATHS_MAX + 5
-    for number in range(count):
-        txn.write(f"/many/bad-{number}", b"x", parents=True)
-    txn.write("/bad", b"x")
-    await source.commit(txn)
+    count = limits.FAILED_PATHS_MAX + 5
+    async with source.transaction() as txn:
+        for number in range(count):
+            txn.write(f"/many/bad-{number}", b"x", parents=True)
+        txn.write("/bad", b"x")
     provider.rule = rejecting(lambda one: "bad" in one.key, 403, "AccessDenied")
     entries = (await catch_up(source, target)).failures().entries
     assert [(one.path, one.files) for one in entries] == [("/bad", 1), ("/many", count)]

@@ -56,9 +56,8 @@ async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clus
 async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_id(clusters):
     source, other, target = [await clusters.new(name) for name in ("files", "files", "standby")]
     for site in (source, other):
-        await site.admin.cluster.set_settings(
-            {"history_versions": 5}
-        )  # a first log entry, like a real cluster's format switch
+        # A first log entry, like a real cluster's format switch.
+        await site.admin.cluster.set_settings({"history_versions": 5})
     await catch_up((source, target))
     for work in (catch_up((other, target)), detach(target, other)):
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):

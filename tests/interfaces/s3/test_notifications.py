@@ -246,9 +246,8 @@ def test_nothing_is_delivered_while_the_position_cannot_be_saved(
     position = f"{STATE_DIRECTORY}/{name}.json"
     fs.write(position, json.dumps(json.loads(fs.read(position)) | {"cluster": cluster}).encode())
     fs.write(f"/{bucket}/mirrored", b"")
-    token = fs.admin.tokens.create(
-        name, ["reader:/", f"writer:{STATE_DIRECTORY}/{name}"]
-    )  # can take the lease, but not write
+    # This token can take the lease, but not write.
+    token = fs.admin.tokens.create(name, ["reader:/", f"writer:{STATE_DIRECTORY}/{name}"])
     with notifying_gateway(endpoint, secret, urls, token):
         wait_for(lambda: "until its delivery position can be saved" in caplog.text)
         revision = fs.write(f"/{bucket}/mirrored", b"").revision

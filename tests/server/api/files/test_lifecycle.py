@@ -9,7 +9,6 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient, LifecycleRule, errors, limits
-from raftfs.client import Transaction
 from raftfs.client.doctor import diagnose
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import lifecycle_records
@@ -40,10 +39,9 @@ async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
     count, rules = limits.LIFECYCLE_PAGE_FILES_MAX + 2, [LifecycleRule(id="all", expire_at_ms=0)]
     async with AsyncClient(url) as client:
         for half in "ab":
-            transaction = Transaction()
-            for number in range(count // 2):
-                transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
-            await client.commit(transaction)
+            async with client.transaction() as transaction:
+                for number in range(count // 2):
+                    transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
         found = await client.admin.lifecycle.preview("/logs", rules)
         assert (found.files, found.file_bytes, found.examples[0], found.next) == (count, 2 * count, "/logs/a0000", None)
         assert (await client.admin.lifecycle.preview("/logs", rules, pages_max=1)).next is not None

@@ -30,11 +30,10 @@ with_seeds = pytest.mark.parametrize(
 
 async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
     for _ in range(count):
-        txn = Transaction()
-        for _ in range(rng.choice([1, 1, 1, 2, 3])):
-            add_random_operation(txn, rng)
         with suppress(*EXPECTED_ERRORS):
-            await client.commit(txn)
+            async with client.transaction() as txn:
+                for _ in range(rng.choice([1, 1, 1, 2, 3])):
+                    add_random_operation(txn, rng)
 
 
 async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site: Site) -> None:
@@ -325,10 +324,9 @@ async def test_object_lock_and_quotas_are_respected(site: Site) -> None:
 async def test_a_person_is_selected_by_provider_and_subject(site: Site) -> None:
     admin = site.admin
     for subject, name in ("1", "thief"), ("1", "renamed"), ("2", "thief"):
-        txn = Transaction()
-        txn.write(f"/{subject}-{name}", b"")
-        txn.authors[0] = Author(type="person", name=name, provider="corp", subject=subject)
-        await admin.commit(txn)
+        async with admin.transaction() as txn:
+            txn.write(f"/{subject}-{name}", b"")
+            txn.authors[0] = Author(type="person", name=name, provider="corp", subject=subject)
     assert (await admin.history.changes("thief", since=0)).events == []
     for author in ("corp:1", "person:corp:1"):
         assert results(await admin.history.undo(author, since="1h", dry_run=True)).keys() == {"/1-thief", "/1-renamed"}
