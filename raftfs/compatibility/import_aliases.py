@@ -17,6 +17,7 @@ _RENAMED: Final = {
     "certificates": "common.net.certificates",
     "chunks": "server.chunks",
     "client.bothways": "client.synchronization.two_way",
+    "client.http.multiplexed_transport": "client.http.transport",
     "client.sync": "client.blocking.client",
     "client.two_way_sync": "client.synchronization.two_way",
     "consensus": "server.consensus",

@@ -371,7 +371,7 @@ class TransactionMixin(ListingMixin):
         fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
         changed. Otherwise raises the same errors as ``write``.
         """
-        self._transport.get_session()  # a closed client fails before the block runs
+        self._transport.open()  # a closed client fails before the block runs
         asked = Transaction()
         try:
             yield asked

@@ -360,7 +360,7 @@ def _reset_after_fork() -> None:
         if client._runtime is not None:
             _inherited_runtimes.append(client._runtime)
             # These copies would hide from a server that the parent has closed a connection, or has died.
-            client._runtime.client._transport.close_sockets()
+            client._runtime.client._transport.channel.close_sockets()
             client._runtime = None
 
 

@@ -167,7 +167,7 @@ class Download:
             self._limiter.last_activity_s = asyncio.get_running_loop().time()
 
     async def _acquire_connection_permit(self) -> None:
-        limiter = self._transport.download_limiter
+        limiter = self._transport.limiter("download")
         if limiter.is_exhausted:
             self._disconnect()  # the server would close a connection that is not being read
         now_s = asyncio.get_running_loop().time()

@@ -8,11 +8,12 @@ from typing import Final, NoReturn
 
 from raftfs import limits
 from raftfs.common.backoff import Backoff
-from raftfs.common.outgoing.retry_rule import AttemptClassification, RetryDecision, decide_retry
+from raftfs.common.outgoing.retry_rule import AttemptClassification, RetryDecision, classify_no_response, decide_retry
 from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
 
 _LAST_ATTEMPT_S_MIN: Final = 1.0
 
+NOT_SENT: Final = classify_no_response(connected=False, sent=False)
 UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default=None)
 """Set by a caller with its own timeout: a list that receives the latest reason a server gave for being unavailable."""
 
