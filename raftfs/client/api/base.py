@@ -19,10 +19,9 @@ from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.compatibility.earlier_names import EarlierAsyncNames
 
 
-class BaseClientMixin(Configured, EarlierAsyncNames):
+class BaseClientMixin(Configured):
     _slice_headers: ClassVar[Mapping[str, str]] = {STORE_REVISIONS: "true"}  # of requests that may contain slices
     _channel_profile: ClassVar[Profile] = Profile()
 

@@ -54,7 +54,7 @@ from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import IN_PLACE
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE, FramedWrite
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import (
     AlreadyExists,
@@ -673,6 +673,10 @@ class FileOperationsMixin(ListingMixin):
     ) -> AsyncWriter:
         """Like ``open`` with the mode "wb", "xb" or "ab"."""
         return await self._start_writing(path, kind, parents=parents, lease=lease)
+
+    if MYPY:
+        open_reader = _open_reader
+        open_writer = _open_writer
 
     async def _start_reading(self, path: StorePath, **options: Unpack[ReadOptions]) -> AsyncReader:
         timeout = options.get("timeout")

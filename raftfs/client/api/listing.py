@@ -24,7 +24,7 @@ from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
@@ -349,6 +349,10 @@ class ListingMixin(BaseClientMixin):
             yield [await to_thread(export_pages.decode_page, body, url)]
 
         return BatchIterator(pages())
+
+    if MYPY:
+        export_page = _export_page
+        export_pages = _export_pages
 
 
 async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:

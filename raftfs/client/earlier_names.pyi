@@ -38,6 +38,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision
 from raftfs.common.revisions import StoreRevision
+from raftfs.compatibility import earlier_names
 from raftfs.models import Bookmark
 from raftfs.models import ClusterStatus
 from raftfs.models import Consistency
@@ -88,8 +89,6 @@ from typing import Self
 from typing import Unpack
 from typing import overload
 import builtins
-
-HIDDEN_NAMES: set[str]
 
 # mypy and pyright take this name for true, whatever its value, but Jedi evaluates it. It therefore skips the earlier
 # names, and editors that use it do not offer them.
@@ -204,7 +203,7 @@ class EarlierNames:
         @classmethod
         def from_options(cls, options: Options) -> Self: ...
 
-class EarlierAsyncNames(EarlierNames):
+class EarlierAsyncNames(EarlierNames, earlier_names.EarlierAsyncNames):
     buckets = _AsyncBucketsAttribute()
     history = _AsyncHistoryAttribute()
     shares = _AsyncSharesAttribute()
@@ -320,7 +319,7 @@ class EarlierAsyncNames(EarlierNames):
         async def user_set(self, name: str, *, secret: str | None=..., enabled: bool | None=..., policies: Iterable[str] | None=..., timeout: float | None=...) -> User: ...
         async def whoami(self, *, timeout: float | None=...) -> Whoami: ...
 
-class EarlierBlockingNames(EarlierNames):
+class EarlierBlockingNames(EarlierNames, earlier_names.EarlierBlockingNames):
     buckets = _BlockingBucketsAttribute()
     history = _BlockingHistoryAttribute()
     shares = _BlockingSharesAttribute()
