@@ -60,7 +60,8 @@ class ListingMixin(BaseClientMixin):
             return revision
         if revision is not None:
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
-        return await self.revision_at(at, timeout=timeout)  # by its earlier name: ``History`` depends on this class
+        # By its earlier name, because ``History`` depends on this class.
+        return StoreRevision(await self.revision_at(at, timeout=timeout))  # type: ignore[attr-defined]
 
     async def stat(
         self,

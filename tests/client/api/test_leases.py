@@ -123,10 +123,10 @@ async def test_more_waiters_than_connections_take_turns_and_do_not_block_the_ren
         for number in range(count):
             group.create_task(take_turns(number))
         async with asyncio.timeout(60):
-            while not fs._transport._held_limiter.is_exhausted:  # noqa: ASYNC110
+            while not fs._transport.limiter("held").is_exhausted:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         await asyncio.sleep(limits.LEASE_ASK_S_MAX)  # the others have their tickets by now
-        assert not fs._transport._limiters[False].is_exhausted
+        assert not fs._transport.limiter("small").is_exhausted
         await fs.leases.renew(folder, lease.token)
     assert len(turns) == 2 * count
     # A waiter is skipped if a busy machine stalls it, so the order need not be exact.

@@ -208,6 +208,7 @@ def test_permissions_and_revocation_apply_to_the_next_read(site: Site) -> None:
     key = {"key": "limited", "secret": fs.admin.tokens.create("limited", ["reader:/bucket/small"], s3=True)}
     assert site.locally("/bucket/small", **key).endswith(b"small")
     for method in ("GET", "HEAD"):
+        assert site.locally("/bucket/packed", method=method).startswith(b"HTTP/1.1 200")  # with another key
         assert site.request("/bucket/packed", method=method, **key).startswith(b"HTTP/1.1 403")
     assert re.search(r'caller="limited".*status=403', site.cluster.log_tail("n1", 200))
     fs.admin.tokens.revoke("limited")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -114,3 +115,13 @@ def test_unreachable_cluster_yields_503_but_the_server_stays_live(thread: EventL
         assert drive("GET", "/?livez").status == 200
     finally:
         thread.run(server.__aexit__(None, None, None))
+
+
+def test_concurrent_callers_keep_their_own_permissions(cluster: DavCluster, folder: str) -> None:
+    tokens = [cluster.fs.admin.tokens.create(f"mixed-{role}", [f"{role}:{folder}"]) for role in ("writer", "reader")]
+
+    def put(token: str | None) -> int:
+        return DavClient(cluster.urls[0], token)("PUT", f"{folder}/{uuid.uuid4()}", b"x").status
+
+    with ThreadPoolExecutor(3) as pool:
+        assert list(pool.map(put, [*tokens, None] * 10)) == [201, 403, 401] * 10

@@ -287,7 +287,7 @@ def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
         async with MountClient() as client:
             transport, target = client._transport, "/v1/files/team/file"
             async with asyncio.timeout(60):
-                while transport._leader_connection() is None:
+                while not transport.can_start_write(0):
                     await client.read("/team/file")
             await asyncio.to_thread(log_in, raftfs)
             pending = transport.start_read("GET", target, None, lambda _: None)

@@ -3,35 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 
-import pytest
-
-from raftfs.client.gateway_client import GatewayClient
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from tests.interfaces.s3.conftest import Endpoint
 
 
-async def test_idle_key_is_evicted_and_its_client_closed_once_its_requests_have_ended(endpoint: Endpoint) -> None:
-    keys, may_end = AccessKeyCache(endpoint.fs.options, idle_s=0), asyncio.Event()
-    started = asyncio.get_running_loop().create_future()
-
-    async def long_request() -> GatewayClient:
-        store = keys.client_for_key(endpoint.key, await keys.get_secret(endpoint.key))
-        started.set_result(None)
-        await may_end.wait()
-        await store.stat("/")
-        return store
-
+async def test_idle_key_is_evicted_and_its_requests_continue(endpoint: Endpoint) -> None:
+    keys = AccessKeyCache(endpoint.fs.options, idle_s=0)
     try:
-        request = asyncio.create_task(long_request())
-        await started
+        store = keys.client_for_key(endpoint.key, await keys.get_secret(endpoint.key))
         assert await keys.get_secret("unknown") is None  # every read of a secret evicts the idle keys
-        may_end.set()
-        store = await request
-        assert await keys.get_secret("unknown") is None
         assert keys.cached_secret(endpoint.key) is None
-        with pytest.raises(RuntimeError, match="closed"):
-            await store.stat("/")
+        assert (await store.auth.whoami()).name == endpoint.key
+        await store.close()  # a view does not own the connections
+        reference = weakref.ref(store)
+        del store
+        assert reference() is None
         await keys.client_for_key(endpoint.key, await keys.get_secret(endpoint.key)).stat("/")
     finally:
         await keys.close()

@@ -38,7 +38,7 @@ def demoted_client(gateway: tuple[Endpoint, AccessKeyCache], name: str, secret: 
     s3 = endpoint.client(name, secret)
     with pytest.raises(ClientError):
         s3.get_bucket_tagging(Bucket="missing")
-    (store,) = keys._keys[name, secret].stores.values()
+    store = keys.client_for_key(name, secret)
 
     def restore_old_grants(**_: object) -> None:
         store.last_grants = [Grant(role="admin", prefix="/")]

@@ -8,7 +8,8 @@ import pytest
 
 from raftfs import AsyncClient, HistoryPolicy, PublicAccessBlock, errors
 from raftfs.client.doctor import diagnose
-from raftfs.client.gateway_client import S3KeyClient
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.commands import SwitchFormat
@@ -118,7 +119,8 @@ async def test_without_access_control_the_shape_of_the_write_decides(url: str, n
     async with AsyncClient(url) as fs:
         await fs.buckets.create("docs", versioning="Enabled", tags={"a": "old"}, ownership="ObjectWriter")
         await fs.admin.tokens.create("key", ["writer:/docs"], token=SECRET, s3=True)
-        async with S3KeyClient(fs.options, digest_of(s3_token(SECRET, "key")) or b"") as keyed:
+        async with GatewayClient(url) as gateway:
+            keyed = gateway.acting_as(Credentials(s3_key_digest=digest_of(s3_token(SECRET, "key")).hex()))
             await change_settings_like_an_older_gateway(keyed if names_key else fs)
         await fs.write("/file", b"")
         assert (await fs.set_metadata("/file", {"s3:tags": "{}"})).metadata == {"s3:tags": "{}"}

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, ObjectLock, ObjectLockRequest, Slice, errors, limits
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
@@ -135,8 +136,9 @@ async def test_reads_report_the_lock_of_their_version_except_to_the_public(clien
     assert "object_lock" in (await client.stat("/worm/f")).model_dump()
     assert "object_lock" not in (await client.list_page("/worm")).entries[0].model_dump()
     await client.shares.create("/worm", public=True)
-    for kind, expected in ((GatewayClient, ObjectLock(legal_hold=True)), (AnonymousClient, None)):
-        async with kind(url) as reader:
+    for is_public, expected in ((False, ObjectLock(legal_hold=True)), (True, None)):
+        async with GatewayClient(url) as gateway:
+            reader = gateway.acting_as(Credentials(is_public=is_public))
             for _ in range(20):  # the client then switches to a multiplexed connection
                 entry, download = await reader.open_file_download("/worm/f")
                 assert await download.read_all() == b"new"
