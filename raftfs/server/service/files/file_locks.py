@@ -20,7 +20,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.server.service import required_actions
-from raftfs.server.service.authorization import current_caller, has_role, require_role
+from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -92,10 +92,10 @@ class FileLockService:
         """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
         require_role("lock", lease.name)
         await self._access.require_valid_caller(timeout_s)
-        recalled, caller = await self._exchange_recalls_with_leader(lease.token, None), current_caller()
+        recalled = await self._exchange_recalls_with_leader(lease.token, None)
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
-            if caller is None or one.inode is not None or caller.has_role(("reader", "lock"), one.path)
+            if one.inode is not None or has_role(("reader", "lock"), one.path)
         ]  # fmt: skip
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
