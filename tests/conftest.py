@@ -8,6 +8,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -87,6 +88,15 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
             patch.delenv(name, raising=False)
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def caller_of_direct_calls() -> Iterator[None]:
+    """Tests that call a node's services directly do so as a client without access control. No request inherits this
+    caller: HTTP requests, those of peers and simulated processes start without one."""
+    callers = sys.modules.get("raftfs.server.service.caller")  # not every platform can import the server
+    with nullcontext() if callers is None else callers.CallerScope(callers.TRUSTED_CLIENT):
         yield
 
 
