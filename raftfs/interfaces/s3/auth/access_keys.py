@@ -26,7 +26,7 @@ _IDLE_S: Final = 120.0
 class _Key:
     store: GatewayClient
     restriction: KeyRestriction | None
-    read_s: float  # when the secret was last read, which happens every _CACHE_TTL_S while the key is in use
+    read_s: float  # when the secret was last read
 
 
 class AccessKeyCache:
@@ -37,7 +37,7 @@ class AccessKeyCache:
     key's client, so secrets can be cached. Otherwise (older nodes without access control, or nodes that ignore the
     gateway's credentials) every request waits for a linearizable read of the secret, sent after the request arrived.
 
-    Temporary keys come and go, so a key is evicted once it has been unused for ``idle_s``. Its requests continue.
+    Temporary keys come and go, so a key is evicted ``idle_s`` after its last lookup. Its requests continue.
     """
 
     def __init__(self, options: Options, *, idle_s: float = _IDLE_S, refresh_s: float = _REFRESH_S) -> None:
@@ -53,7 +53,8 @@ class AccessKeyCache:
         self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
         self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
         self._has_credentials = options.token is not None or options.cert is not None
-        self._auth_checked_s: float | None = None
+        self._auth_checked_s: float | None = None  # when ``nodes_check_tokens`` was last confirmed
+        self._auth_check: asyncio.Task[bool] | None = None
         self.nodes_check_tokens = False
         self._keys: dict[tuple[str, str], _Key] = {}  # by access key and secret
 
@@ -97,9 +98,9 @@ class AccessKeyCache:
             return None
         if not self._has_credentials:
             self.nodes_check_tokens = nodes_check_keys
-        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= self._refresh_s:
-            self.nodes_check_tokens = await self.gateway_store.has_access_control()
             self._auth_checked_s = now_s
+        else:
+            await self._check_access_control(now_s)
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
         self._secrets[access_key] = now_s, key.secret
@@ -110,6 +111,14 @@ class AccessKeyCache:
         store = self.gateway_store.acting_as(self._credentials_for(token))
         self._keys[access_key, key.secret] = _Key(store, key.restriction, time.monotonic())
         return key.secret
+
+    async def _check_access_control(self, now_s: float) -> None:
+        if self._auth_checked_s is not None and now_s - self._auth_checked_s < self._refresh_s:
+            return
+        if self._auth_check is None or self._auth_check.done():  # the lookups of many keys share one request
+            self._auth_check = asyncio.create_task(self.gateway_store.has_access_control(), context=fresh_context())
+        self.nodes_check_tokens = await self._auth_check
+        self._auth_checked_s = now_s
 
     def _evict_idle_keys(self) -> None:
         if (now_s := time.monotonic()) < self._next_eviction_s:
@@ -141,6 +150,20 @@ class AccessKeyCache:
             self.start_secret_read(access_key)
             return secret
         return None
+
+    def secret_for_fast_read(self, access_key: str) -> str | None:
+        """Like ``cached_secret``, for a read that succeeds only if a node accepts the key's token. The secret's age is
+        then irrelevant, so one lookup per period, which confirms that nodes check tokens, suffices for all keys."""
+        cached = self._secrets.get(access_key)
+        if cached is None or self._auth_checked_s is None or not self.nodes_check_tokens:
+            return self.cached_secret(access_key)
+        age_s = time.monotonic() - self._auth_checked_s
+        if age_s >= _CACHE_TTL_S:
+            return self.cached_secret(access_key)
+        if age_s >= self._refresh_s and not (self._queued_reads or self._reads_in_flight):
+            self.start_secret_read(access_key)
+        _, secret = cached
+        return secret
 
     def has_seen(self, access_key: str) -> bool:
         """Return True if this is the ID of a key that the gateway has looked up, even if it is no longer valid."""

@@ -36,3 +36,15 @@ async def test_secret_in_use_is_refreshed_before_it_expires(endpoint: Endpoint) 
         assert await refresh == secret
     finally:
         await keys.close()
+
+
+async def test_fast_reads_of_many_keys_start_one_lookup(endpoint: Endpoint) -> None:
+    secrets = {name: endpoint.fs.admin.tokens.create(name, ["reader:/"], s3=True) for name in ("many-1", "many-2")}
+    keys = AccessKeyCache(endpoint.fs.options, refresh_s=0)
+    try:
+        await asyncio.gather(*map(keys.get_secret, secrets))
+        tasks_before = asyncio.all_tasks()
+        assert {name: keys.secret_for_fast_read(name) for name in secrets} == secrets
+        assert len(asyncio.all_tasks() - tasks_before) == 1
+    finally:
+        await keys.close()
