@@ -7,6 +7,7 @@ import itertools
 import os
 import signal
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
@@ -42,6 +43,18 @@ SYSTEM_CA_TEST_DIRS = tuple(
     for name in ("deploy", "repository", "system/ecosystem", "system/install", "system/recovery", "system/s3_clients")
 )
 SYSTEM_CA_FILE = os.environ.get("SSL_CERT_FILE")
+# A directory in memory, which the Makefile offers to the stages whose other files are on a disk. Deleting the 256 chunk
+# directories of a node can take a disk half a second.
+MEMORY = os.environ.get("RAFTFS_TEST_MEMORY")
+DISK = tempfile.gettempdir()
+# In all other tests, `tempfile` uses MEMORY, and so does a LocalCluster without a directory.
+ALL_ON_DISK_DIRS = tuple(
+    TESTS_ROOT / name for name in ("interfaces/csi", "system/corruption", "system/faults", "system/operations")
+)
+# These create many nodes in `tmp_path`, and test nothing about the disk.
+TMP_PATH_IN_MEMORY_DIRS = tuple(
+    TESTS_ROOT / name for name in ("copying/replication", "system/recovery", "system/security", "system/upgrades")
+)
 # The Makefile's selections for the stages that only `stage_of` assigns. Any file may have tests of the others.
 STAGE_BY_SELECTION = {
     "not cluster and not integration and not deep": "quick",
@@ -72,6 +85,9 @@ if sys.platform != "win32":
 # The default depends on the machine's cores. `RAFTFS_WORKERS=2 pytest` gives all frontends and gateways two workers.
 os.environ.setdefault("RAFTFS_WORKERS", "1")
 
+if MEMORY:
+    os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", DISK)  # or the first test would decide where `tmp_path` is
+
 # Spawned processes import their test's module. The clone comes last, so that tox still tests the installed wheel.
 sys.path.append(str(TESTS_ROOT.parent))
 
@@ -100,6 +116,17 @@ def caller_of_direct_calls() -> Iterator[None]:
         yield
 
 
+@pytest.fixture
+def tmp_path(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]:
+    if MEMORY and _is_below(request.path, TMP_PATH_IN_MEMORY_DIRS):
+        with tempfile.TemporaryDirectory(dir=MEMORY, ignore_cleanup_errors=True) as parent:
+            path = Path(parent, tmp_path.name)
+            path.mkdir(mode=0o700)
+            yield path
+    else:
+        yield tmp_path
+
+
 @pytest.fixture(scope="session")
 def raftfs_cluster() -> Iterator[LocalCluster]:
     """Replaces the fixture of ``raftfs.pytest_plugin``, which would set RAFTFS_ENDPOINTS for all later tests."""
@@ -119,6 +146,12 @@ def raftfs_client(raftfs_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    _choose_system_cas(item)
+    if MEMORY:
+        tempfile.tempdir = DISK if _is_below(item.path, ALL_ON_DISK_DIRS) else MEMORY
+
+
+def _choose_system_cas(item: pytest.Item) -> None:
     """Spare the processes that tests start from loading the system's CAs, which takes each 0.1 s with OpenSSL 3.0."""
     if not _is_below(item.path, SYSTEM_CA_TEST_DIRS):
         os.environ["SSL_CERT_FILE"] = os.devnull
