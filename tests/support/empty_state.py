@@ -16,6 +16,7 @@ def create_state_if_missing(path: Path, version: int = FORMAT_VERSION) -> None:
     """Write the database and the checksums that a new state machine of this format leaves behind."""
     if any(path.parent.glob(f"{path.name}*")):  # also if a test has deleted only some of the files
         return
+    path.parent.mkdir(exist_ok=True)
     for suffix, content in _contents_by_suffix(version).items():
         with open_private(sidecar_path(path, suffix), "xb") as file:
             file.write(content)

@@ -68,7 +68,6 @@ class FakeCluster:
         self.clock = ManualClock()
         self.network = FakeNetwork(self.names)
         for name in self.names:
-            (folder / name).mkdir(exist_ok=True)
             create_state_if_missing(folder / name / "state.db", version)
         self.machines = {
             name: StateMachine(folder / name / "state.db", version=version, verify_reads=verify_reads)

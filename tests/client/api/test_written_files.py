@@ -34,6 +34,7 @@ async def pieces() -> AsyncIterator[bytes]:
         yield DATA[start : start + PIECE]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_random_seeks_and_truncations_match_a_local_file(
     blocking: Client, server_url: str, folder: str, tmp_path: Path, seed: int

@@ -42,6 +42,7 @@ def public_policy(pattern: str) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "settings", [{}, {"versioning": "Enabled"}, {"versioning": "Suspended"}, {"object_lock": True}]
 )

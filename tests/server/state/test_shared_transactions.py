@@ -96,6 +96,7 @@ def outcome(path: Path, apply: Callable, entries: list[CommittedEntry], rules: d
         return results, machine.recent_state_hashes, all_rows(path)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("rules", [{}, SHORT_RETENTION], ids=["default", "short retention"])
 @pytest.mark.parametrize("apply", [as_follower, as_leader])
 def test_sharing_a_transaction_changes_no_result_and_no_row(tmp_path: Path, apply: Callable, rules: dict) -> None:

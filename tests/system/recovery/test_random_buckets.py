@@ -253,6 +253,7 @@ async def check_restores_of_bucket(
         assert await site.list_versions(target, page_size=1) == moved_listing
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("number", quick_first(len(REGRESSIONS), dict.fromkeys([*REGRESSIONS, *range(40)])))
 async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites, tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{choose_seed()} {number}")

@@ -32,6 +32,7 @@ from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.releases import RELEASES, extract_release
 from tests.support.small_disks import DISK_BYTES, small_disk
+from tests.support.stages import quick_first
 from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_traffic
 
 __all__ = ["clusters"]
@@ -99,7 +100,7 @@ def check_patches(fs, large: bytes, grown: bytes) -> None:
         assert fs.read(path) == data[:5] + b"new" + data[8:]
 
 
-@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("format", quick_first(1, reversed(RELEASES)))  # see also test_recorded_data.py
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")
     cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **NO_ELECTIONS)

@@ -100,6 +100,7 @@ def test_dirty_mapping_is_discarded_and_reported_after_a_lost_lock(pair: Freezab
     assert (pair.there / "file").read_bytes() == (pair.here / "file").read_bytes() == b"theirs"
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("suffix", ["", "-journal", "-wal"])
 def test_a_fenced_program_cannot_delete_or_replace_files(pair: FreezableMountPair, suffix: str) -> None:
     path, new = pair.here / f"file{suffix}", pair.here / "new"

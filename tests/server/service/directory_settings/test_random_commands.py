@@ -190,6 +190,7 @@ async def test_no_sequence_of_file_operations_breaks_a_promise(tmp_path: Path, s
         assert applied[kind] >= sequences / 2, "the workload is rejected too often to show anything"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("directories", "violation"),
     [
