@@ -1,4 +1,4 @@
-"""The status that a node reports to the application that embeds it."""
+"""What a node reports about itself to the application that embeds it."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +12,6 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
-from raftfs.common.backoff import Backoff
 from raftfs.common.disk import fsync
 from raftfs.common.wording import describe_decode_error, plural
 from raftfs.errors import ConfigError, TooLarge
@@ -54,7 +53,7 @@ class FailedJob:
 
     job: ExecJob
     file: Path
-    backoff: Backoff = field(default_factory=lambda: Backoff(limits.WATCH_RETRY_S_MIN, limits.WATCH_RETRY_S_MAX))
+    backoff_s: float = limits.WATCH_RETRY_S_MIN
     due_s: float = 0.0
 
 
@@ -104,7 +103,8 @@ class RetryQueue:
         self.postpone_with_backoff(failure)
 
     def postpone_with_backoff(self, failure: FailedJob) -> None:
-        failure.due_s = time.monotonic() + failure.backoff.advance()
+        failure.due_s = time.monotonic() + failure.backoff_s
+        failure.backoff_s = min(2 * failure.backoff_s, limits.WATCH_RETRY_S_MAX)
 
     def remove(self, failure: FailedJob) -> None:
         failure.file.unlink(missing_ok=True)

@@ -74,7 +74,8 @@ class S3Server(GatewayServer):
 
     async def verify_scraper(self, authorization: str) -> None:
         if self._scrapers is None:
-            self._scrapers = CallerAuthenticator(self._keys.gateway_store.options, self._keys.gateway_store)
+            self._scrapers = CallerAuthenticator(self._keys.gateway_store.options)
+            self._stack.push_async_callback(self._scrapers.close)
         await self._scrapers.verify(authorization)
 
 

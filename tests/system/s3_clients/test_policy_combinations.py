@@ -17,7 +17,8 @@ from tests.support.iam_policies import allow, deny, policy
 from tests.support.s3_requests import Key, Request
 from tests.support.seeds import choose_seed
 from tests.system.s3_clients import servers
-from tests.system.s3_clients.policy_comparison import MISSING_FROM_MINIO, Server, running
+from tests.system.s3_clients.policy_comparison import Server, running
+from tests.system.s3_clients.test_minio_policies import MISSING_FROM_MINIO
 
 ACTIONS = [
     "AbortMultipartUpload", "BypassGovernanceRetention", "CreateBucket", "DeleteBucket", "DeleteBucketPolicy",

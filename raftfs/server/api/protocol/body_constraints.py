@@ -1,6 +1,6 @@
-"""The constraints on request bodies, as JSON Schema for the OpenAPI document.
+"""What validators, handlers and the state machine require of request bodies, as JSON Schema for the OpenAPI document.
 
-Validators, handlers and the state machine enforce them, with better messages. A test compares this module with those.
+Nothing is enforced here, because those checks have better messages. A test compares this module with them.
 """
 
 from __future__ import annotations

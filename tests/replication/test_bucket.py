@@ -1,0 +1,173 @@
+"""Replication to a bucket. The provider is the S3 gateway of another cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+import pytest
+
+from raftfs import errors, limits
+from raftfs.client import AsyncClient, Slice, Transaction
+from raftfs.copying.replication import ScheduledRateLimit
+from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from tests.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.s3.conftest import bucket, run_endpoint, s3  # noqa: F401
+
+CHUNK = limits.CHUNK_BYTES
+ONE_CHUNK_ONLY = [ScheduledRateLimit(10)]  # the first chunk is sent immediately; a second would wait for days
+
+
+@pytest.fixture(scope="module")
+def endpoint(tmp_path_factory):
+    yield from run_endpoint(tmp_path_factory)
+
+
+@pytest.fixture
+async def source(tmp_path) -> AsyncIterator[AsyncClient]:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
+        yield client
+
+
+def connect(endpoint, url: str) -> Bucket:
+    keys = {"aws_access_key_id": endpoint.key, "aws_secret_access_key": endpoint.secret}
+    return Bucket(url, endpoint_url=endpoint.url, region_name="us-east-1", **keys)
+
+
+@pytest.fixture
+def target(endpoint, bucket):  # noqa: F811
+    with connect(endpoint, f"s3://{bucket}/copy") as made:
+        yield made
+
+
+async def catch_up(source, target, roots=("/",), **options):
+    async with asyncio.timeout(120):
+        return await follow_to_bucket(source, target, roots, once=True, **options)
+
+
+async def read_objects(target: Bucket) -> dict:
+    """Return the bucket's objects as files and empty directories, by path."""
+    found, keys = {}, [key async for page in target.list_key_pages(target.prefix) for key in page]
+    for key in keys:
+        path = "/" + key.removeprefix(target.prefix).rstrip("/")
+        if not key.endswith("/") and path != "/.raftfs-follow.json":
+            response = await target.call("get_object", Key=key)
+            labels = {
+                name: text for name, text in response["Metadata"].items() if name not in ("mtime", "raftfs-digest")
+            }
+            found[path] = ("file", response["ContentType"], labels, response["Body"])
+        elif key.endswith("/") and not any(other != key and other.startswith(key) for other in keys):
+            found[path] = None
+    return found
+
+
+async def expected_objects(source, roots=("/",)) -> dict:
+    found = await read_tree(source, roots)
+    return {
+        path: entry if entry[0] == "file" else None
+        for path, entry in found.items()
+        if path != "/" and not any(other.startswith(f"{path}/") for other in found)
+    }
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 30))])
+async def test_bucket_matches_the_source_after_random_changes_and_interruptions(source, target, seed):
+    rng, roots = random.Random(seed), ("/b",) if seed % 3 == 2 else ("/",)
+    for _ in range(4):
+        for _ in range(25):
+            txn = Transaction()
+            for _ in range(rng.choice([1, 1, 2, 4])):
+                add_random_operation(txn, rng)
+            with suppress(*EXPECTED_ERRORS):
+                await source.commit(txn)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(follow_to_bucket(source, target, roots), rng.uniform(0.05, 0.3))
+        await asyncio.sleep(0.2)  # let the requests in its threads finish
+        for lease in await source.lease_list():
+            await source.lease_release(lease.name)
+        await catch_up(source, target, roots)
+        assert await read_objects(target) == await expected_objects(source, roots)
+
+
+async def test_bucket_with_a_default_retention_follows_renames_and_deletions(endpoint, source, target, bucket):  # noqa: F811
+    endpoint.fs.set_object_lock_config(f"/{bucket}", "compliance", days=1)
+    await source.write("/d/file", b"1", parents=True)
+    await source.mkdir("/empty")
+    await catch_up(source, target)
+    await source.rename("/d", "/e")
+    await source.rmdir("/empty")
+    await source.write("/d", b"a file instead of the directory")
+    assert (await catch_up(source, target)).left_out == {}
+    assert await read_objects(target) == await expected_objects(source)
+
+
+async def test_bytes_already_in_the_bucket_are_copied_instead_of_uploaded(source, target):
+    data = random.Random(1).randbytes(4 * CHUNK + 5)
+    await source.write("/d/big", data, parents=True)
+    await source.write("/d/medium", data[: CHUNK + 1])
+    await catch_up(source, target)
+    await source.rename("/d", "/e")
+    await source.copy("/e/medium", "/copy")
+    await catch_up(source, target, rates=ONE_CHUNK_ONLY)
+    await source.set_metadata("/e/big", {"label": "new"})
+    await catch_up(source, target, rates=ONE_CHUNK_ONLY)
+    await source.compose("/e/big", [Slice("/e/big", 0, 4 * CHUNK), b"other end"])
+    await catch_up(source, target, rates=ONE_CHUNK_ONLY)
+    assert await read_objects(target) == await expected_objects(source)
+
+
+async def test_next_replicator_resumes_a_multipart_upload(source, target):
+    await source.write("/big", random.Random(2).randbytes(3 * CHUNK))
+    async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
+        first = tasks.create_task(follow_to_bucket(source, target, jobs=1, rates=[ScheduledRateLimit(2 * CHUNK)]))
+        parts = []
+        while not parts:
+            for upload in (await target.call("list_multipart_uploads")).get("Uploads", ()):
+                upload_args = {"Key": upload["Key"], "UploadId": upload["UploadId"]}
+                parts = (await target.call("list_parts", **upload_args)).get("Parts")
+        first.cancel()
+    await catch_up(source, target, rates=ONE_CHUNK_ONLY)
+    assert await read_objects(target) == await expected_objects(source)
+
+
+async def test_unusual_names_and_metadata_are_replicated_or_reported_as_skipped(source, target):
+    odd = {"Plain": "ü  x", "s3:tags": "a=b", "ok": "as it is", "empty": ""}
+    await source.write("/a b+c%20/ü?#&.txt", b"x", metadata=odd, content_type="text/plain", parents=True)
+    await source.write(long := "/" + "/".join(["n" * 250] * 5), b"x", parents=True)
+    await source.write("/labelled", b"x", metadata={"label": "x" * 3000})
+    assert (await catch_up(source, target)).left_out.keys() == {long, "/labelled"}
+    _, kind, metadata, data = (await read_objects(target))["/a b+c%20/ü?#&.txt"]
+    assert (kind, data, json.loads(metadata.pop("raftfs-metadata")) | metadata) == ("text/plain", b"x", odd)
+    await source.set_metadata("/labelled", {"label": None})
+    await source.remove("/" + "n" * 250, recursive=True)
+    assert (await catch_up(source, target)).left_out == {}
+    assert (await read_objects(target)).keys() == {"/a b+c%20/ü?#&.txt", "/labelled"}
+
+
+async def test_unrelated_or_promoted_bucket_is_not_overwritten(source, target, endpoint):
+    await target.call("put_object", Key="copy/own", Body=b"only copy")
+    with pytest.raises(errors.Conflict, match="copy/own, which replication would destroy"):
+        await catch_up(source, target)
+    await source.write("/team/f", b"before", parents=True)
+    revision = (await catch_up(source, target, ["/team"])).marker.revision
+    await promote_bucket(target)
+    await source.remove("/team", recursive=True)
+    assert await follow_to_bucket(source, target, ["/team"]) == await read_record(target)
+    with pytest.raises(errors.Conflict, match="was promoted"):
+        await catch_up(source, target, ["/team"])
+    assert ((await read_record(target)).marker.revision, (await read_objects(target)).keys()) == (
+        revision,
+        {"/own", "/team/f"},
+    )
+    with connect(endpoint, "s3://no-such-bucket") as missing, pytest.raises(errors.ConfigError, match="create the"):
+        await catch_up(source, missing)
+    async with AsyncClient.from_options(endpoint.fs.options) as provider:
+        with (
+            connect(endpoint, f"s3://{target.name}/loop") as own,
+            pytest.raises(errors.Conflict, match="is stored inside"),
+        ):
+            await catch_up(provider, own)
