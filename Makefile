@@ -36,7 +36,10 @@ ALLOW_NO_MATCH := $(if $(PYTEST),|| [ $$? = 5 ])
 
 # Directory for the files of quick tests: in memory, if there is room. They make and sync thousands of small files,
 # which takes a third of their time on a disk, and none of them tests the disk.
-MEMORY := $(shell [ "$$(df --output=avail /dev/shm 2>&1 | tail -n 1)" -gt 4000000 ] 2>/dev/null && echo TMPDIR=/dev/shm)
+MEMORY := $(shell [ "$$(df --output=avail /dev/shm 2>&1 | tail -n 1)" -gt 4000000 ] 2>/dev/null && echo /dev/shm)
+ALL_IN_MEMORY := $(if $(MEMORY),TMPDIR=$(MEMORY))
+# Some tests with real processes need a disk, so tests/conftest.py chooses which of their files are in memory.
+SOME_IN_MEMORY := RAFTFS_TEST_MEMORY=$(MEMORY)
 
 ENVIRONMENT := $(PYTHON) scripts/environment.py
 BIN := .venv/bin
@@ -49,7 +52,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help run dev lint docs package constraints bench clean
-.PHONY: test test-changed test-cluster test-clients test-slice test-deep test-deploy test-kubernetes
+.PHONY: test test-changed test-cluster test-clients test-nemesis test-slice test-deep test-deploy test-kubernetes
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 25
@@ -61,11 +64,11 @@ run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 dev:  ## make .venv with raftfs in it, linked to this work tree
 	@$(ENVIRONMENT)
 
-test:  ## lint, types, unit tests, and the essential tests of servers, client, gateways and backups: 5 minutes
+test:  ## lint, types, unit tests, and the essential tests of servers, client, gateways and backups: 4 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-changed:  ## the suites that your changes since `main` need; CHANGED=--plan only prints them
+test-changed:  ## `make test`, and the slower tests nearest to your changes since `main`: up to 10 minutes
 	@$(PYTHON) scripts/changed.py $(CHANGED)
 
 test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 20 minutes
@@ -78,7 +81,14 @@ test-cluster:  ## integration tests, real processes, playbook and chart lint, th
 test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 4 minutes
 	@$(ENVIRONMENT) test clients
 	@scripts/clients.sh
-	@$(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
+	@$(SOME_IN_MEMORY) $(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 \
+		--dist worksteal $(PYTEST)
+
+test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and access control: 2 minutes, and root
+	@$(ENVIRONMENT)
+	@scripts/packages.sh
+	@$(BIN)/raftfs-nemesis --secure --duration 30 --seed 3 \
+		--faults kill,kill-all,freeze,cut-off-leader,break-connections,kill-frontend
 
 test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 8 minutes, and root
 	@$(ENVIRONMENT) test clients conformance deploy
@@ -131,7 +141,7 @@ clean:  ## remove environments, caches and built documentation (not the data of 
 
 # The steps of the targets above. A recipe that begins with + shows its output at once.
 .PHONY: check-style check-types check-imports check-playbooks check-docs check-api check-systems check-more
-.PHONY: cluster-and-checks pytest-quick pytest-integration pytest-cluster
+.PHONY: cluster-and-checks slower-tests pytest-quick pytest-integration pytest-cluster
 
 check-style:
 	@$(BIN)/ruff check --quiet .
@@ -172,14 +182,19 @@ check-more:
 cluster-and-checks:
 	@$(TOGETHER) pytest-cluster check-more
 
+# For scripts/changed.py, which names a directory in PYTEST. Tests whose foreign programs are missing are skipped.
+slower-tests:
+	@$(ENVIRONMENT) test $(if $(filter tests/deploy%,$(PYTEST)),deploy)
+	@$(MAKE) --no-print-directory --jobs=1 pytest-integration pytest-cluster
+
 pytest-quick:
-	+@$(MEMORY) $(BIN)/python -m pytest -m "not cluster and not integration and not deep" $(WORKERS) \
+	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "not cluster and not integration and not deep" $(WORKERS) \
 		--dist worksteal $(PYTEST)
 
 pytest-integration:
-	+@$(MEMORY) $(BIN)/python -m pytest -m "integration and not cluster and not deep" $(WORKERS) \
+	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "integration and not cluster and not deep" $(WORKERS) \
 		--dist worksteal $(PYTEST) $(ALLOW_NO_MATCH)
 
 pytest-cluster:
-	+@$(BIN)/python -m pytest -m "cluster and not deep" $(CLUSTER_WORKERS) \
+	+@$(SOME_IN_MEMORY) $(BIN)/python -m pytest -m "cluster and not deep" $(CLUSTER_WORKERS) \
 		--dist loadfile --no-loadscope-reorder $(PYTEST) $(ALLOW_NO_MATCH)

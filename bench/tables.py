@@ -14,8 +14,8 @@ def render(result: Result) -> str:
     if any(row.median(column, "cpu_ms") is not None for row in result.rows.values() for column in row.samples):
         parts += _costs_table(result)
     if result.retries:
-        counts = ", ".join(f"{system} {count:,}" for system, count in result.retries.items())
-        parts.append(f"Retries after a server error: {counts}.")
+        counts = "; ".join(f'{count:,} in the column "{column}"' for column, count in result.retries.items())
+        parts.append(f"The clients retried requests that got a server error (5xx). Number of retries: {counts}.")
     rounds = "1 round" if result.rounds == 1 else f"{result.rounds} rounds"
     return "\n\n".join([*parts, f"Measured in {rounds} with `{result.command}`."])
 

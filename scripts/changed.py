@@ -1,4 +1,4 @@
-"""Run the tests that the changes in this work tree need (docs/design/testing.md).
+"""Run the tests nearest to the changes in this work tree, and name those that remain (docs/design/testing.md).
 
 The changes are those since the branch left the base revision, including uncommitted and untracked files. This script
 uses only the standard library, because the commands that it runs create the virtual environment.
@@ -10,39 +10,51 @@ import argparse
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 
-SUITES = ("test", "test-cluster", "test-clients")
-"""Targets of the Makefile, fastest first. Every change needs the first."""
+SUITES = ("test-cluster", "test-clients")
+"""The targets of the Makefile that are left to CI."""
 ALL_PARTS = "all"
 EVERYTHING = f"test-cluster test-clients {ALL_PARTS}"
 ITS_DIRECTORY = "tests/..."
 
+LAST_START_S = 7 * 60
+"""The tests of a directory take up to three minutes on two cores, so this gives a verdict within ten."""
+TOO_BROAD = ("tests", "tests/copying", "tests/interfaces", "tests/server", "tests/system")
+NEED_OTHER_PACKAGES = ("tests/system/ecosystem", "tests/system/recovery", "tests/system/s3_clients", "tests/windows")
+CORE_DIRECTORIES = ("tests/server/api", "tests/client/api", "tests/server/service")
+"""The path of a request from the client to the state, for changes to the code that it builds on."""
+CORE_SOURCES = ("raftfs/server/chunks/", "raftfs/server/consensus/", "raftfs/server/state/", "raftfs/models/")
+
 # What a path needs besides `make test`: suites, parts of scripts/deep.sh, and directories whose deep cases run. The
 # first matching pattern wins, and `*` also matches `/`. A path that matches none needs EVERYTHING, which is right for
-# what all else builds on: raftfs/common/, the models, the limits, the dependencies and the shared test helpers.
+# what all else builds on: raftfs/common/, the limits, the dependencies and the shared test helpers.
 NEEDS = {
+    "raftfs/models/*": "test-cluster test-clients api versions",
     "raftfs/server/consensus/*": "test-cluster searches nemesis planted power",
     "raftfs/server/chunks/*": "test-cluster searches nemesis power",
     "raftfs/server/state/*": "test-cluster test-clients searches interfaces recovery power",
-    "raftfs/server/service/*": "test-cluster test-clients searches nemesis power aging",
+    "raftfs/server/service/*": "test-cluster test-clients searches nemesis power aging tests/server/service",
     "raftfs/server/api/*": "test-cluster test-clients api general tests/server/api tests/system/security",
     "raftfs/server/frontend/*": "test-cluster api general nemesis tests/server/frontend tests/system/faults",
-    "raftfs/server/local_replica/*": "test-cluster nemesis planted tests/s3",
+    "raftfs/server/local_replica/*": "test-cluster nemesis planted tests/interfaces/s3",
     "raftfs/server/offline/*": "test-cluster tests/server/offline tests/system/corruption tests/system/operations",
-    "raftfs/server/dashboard/*": "test-cluster tests/dashboard",
-    "raftfs/interfaces/s3/*": "test-cluster test-clients general providers interfaces tests/s3 tests/system/security",
-    "raftfs/interfaces/webdav/*": "test-cluster interfaces tests/webdav",
-    "raftfs/interfaces/mount/*": "test-cluster mounts interfaces syncs tests/mount",
-    "raftfs/interfaces/csi/*": "test-cluster kubernetes tests/csi",
+    "raftfs/server/dashboard/*": "test-cluster tests/server/dashboard",
+    "raftfs/interfaces/s3/*": (
+        "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security"
+    ),
+    "raftfs/interfaces/webdav/*": "test-cluster interfaces tests/interfaces/webdav",
+    "raftfs/interfaces/mount/*": "test-cluster mounts interfaces syncs tests/interfaces/mount",
+    "raftfs/interfaces/csi/*": "test-cluster kubernetes tests/interfaces/csi",
     "raftfs/client/synchronization/*": "test-cluster syncs windows tests/client tests/cli",
     "raftfs/client/*": "test-cluster test-clients interfaces syncs windows versions tests/client tests/system/faults",
-    "raftfs/copying/backup/*": "test-cluster test-clients recovery syncs tests/backup tests/system/operations",
-    "raftfs/copying/replication/*": "test-cluster test-clients recovery sites tests/replication",
+    "raftfs/copying/backup/*": "test-cluster test-clients recovery syncs tests/copying/backup tests/system/operations",
+    "raftfs/copying/replication/*": "test-cluster test-clients recovery sites tests/copying/replication",
     "raftfs/copying/migration/*": "test-cluster test-clients recovery providers",
     "raftfs/copying/*": "test-cluster test-clients recovery providers sites searches",
     "raftfs/fsspec/*": "test-cluster data windows tests/fsspec",
@@ -70,7 +82,7 @@ NEEDS = {
     "tests/kubernetes/*": "kubernetes",
     "tests/windows/*": "windows",
     "tests/docs/*": "test-cluster manual tests/docs",
-    "tests/replication/*": "test-cluster sites tests/replication",
+    "tests/copying/replication/*": "test-cluster sites tests/copying/replication",
     "tests/system/aging/*": "aging",
     "tests/system/client_faults/*": "test-cluster syncs",
     "tests/system/conformance/*": "api",
@@ -94,17 +106,56 @@ def _test_directory(path: str) -> str:
     return next(parent for parent in Path(path).parents if any((ROOT / parent).glob("**/test_*.py"))).as_posix()
 
 
-def plan(paths: Iterable[str]) -> list[list[str]]:
-    """Return the commands that test these paths."""
-    needs = {SUITES[0]}.union(*map(needs_of, paths))
+def _mirror_of(path: str) -> str:
+    """Return the place that corresponds to ``path`` in tests/."""
+    if path.startswith("tests/"):
+        return path
+    if path.startswith("deploy/helm/"):
+        return "tests/helm/chart"
+    if path.endswith(".md"):
+        return "tests/docs/page"
+    # A module such as raftfs/django.py may have a directory of tests.
+    return f"tests/{path.removeprefix('raftfs/').removesuffix('.py')}/module"
+
+
+def nearest_directories(paths: list[str]) -> list[str]:
+    """Return the directories whose tests are the most likely to notice a mistake in these paths, the nearest first."""
+    candidates = [_test_directory(_mirror_of(path)) for path in paths]
+    candidates.sort(key=lambda directory: -directory.count("/"))  # subdirectories are more specific, and faster
+    for path in paths:
+        needs = needs_of(path)
+        candidates += [need for need in needs if need.startswith("tests/")]
+        if ALL_PARTS in needs or path.startswith(CORE_SOURCES):
+            candidates += CORE_DIRECTORIES
+    directories: list[str] = []
+    for candidate in candidates:
+        is_covered = any(Path(candidate).is_relative_to(earlier) for earlier in directories)
+        if not is_covered and candidate not in TOO_BROAD and not candidate.startswith(NEED_OTHER_PACKAGES):
+            directories.append(candidate)
+    return directories
+
+
+def plan(paths: list[str]) -> list[list[str]]:
+    """Return the commands that give the verdict. None of them needs root."""
+    commands = [["make", "test"]]
+    directories = nearest_directories(paths)
+    for directory in directories:
+        tested = [f"--ignore={other}" for other in directories if other.startswith(f"{directory}/")]
+        commands.append(["make", "slower-tests", f"PYTEST={' '.join([directory, *tested])}"])
+    return commands
+
+
+def remaining_commands(paths: Iterable[str]) -> list[list[str]]:
+    """Return the suites and the deep parts that these paths can also affect."""
+    needs = {need for path in paths for need in needs_of(path)}
     commands = [["make", suite] for suite in SUITES if suite in needs]
     parts = needs.difference(SUITES)
     if "searches" in parts:  # it includes the deep cases of these directories
         parts = {part for part in parts if not part.startswith("tests")}
     if ALL_PARTS in parts:
-        commands.append(["make", "test-deep", "PARTS="])
+        commands.append(["sudo", "make", "test-deep"])
     elif parts:
-        commands.append(["make", "test-deep", f"PARTS={' '.join(sorted(parts))}"])
+        commands.append(["sudo", "make", "test-deep", f"PARTS={' '.join(sorted(parts))}"])
     return commands
 
 
@@ -122,8 +173,28 @@ def _git(*arguments: str) -> str:
     return done.stdout
 
 
+def _print_commands(heading: str, commands: list[list[str]]) -> None:
+    if commands:
+        print(heading, *(f"  {shlex.join(command)}" for command in commands), sep="\n", flush=True)
+
+
+def run(commands: list[list[str]], last_start_s: float = LAST_START_S) -> bool:
+    """Run commands until one fails or the time is up. Return False if one failed."""
+    started_s = time.monotonic()
+    for done, command in enumerate(commands):
+        if done and time.monotonic() - started_s >= last_start_s:
+            print(f"PASSED: the first {done} of {len(commands)} commands")
+            _print_commands("NOT RUN, because the time is up:", commands[done:])
+            return True
+        if subprocess.run(command, cwd=ROOT, check=False).returncode != 0:
+            print(f"FAILED: {shlex.join(command)}", file=sys.stderr)
+            return False
+    print("PASSED")
+    return True
+
+
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Run the tests that the changes in this work tree need.")
+    parser = argparse.ArgumentParser(description="Run the tests nearest to the changes in this work tree.")
     parser.add_argument("--base", default="main", help="the revision that the changes began at (default: main)")
     parser.add_argument("--plan", action="store_true", help="print the commands, and run nothing")
     arguments = parser.parse_args()
@@ -131,14 +202,10 @@ def main() -> int:
     for path in paths:
         print(f"{path}: {' '.join(needs_of(path))}")
     commands = plan(paths)
-    print(f"changed paths since {arguments.base}: {len(paths)}; they need:")
-    print(*(f"  {shlex.join(command)}" for command in commands), sep="\n", flush=True)
-    if arguments.plan:
-        return 0
-    for command in commands:
-        if subprocess.run(command, cwd=ROOT, check=False).returncode != 0:
-            print(f"FAILED: {shlex.join(command)}", file=sys.stderr)
-            return 1
+    _print_commands(f"changed paths since {arguments.base}: {len(paths)}; their nearest tests:", commands)
+    if not arguments.plan and not run(commands):
+        return 1
+    _print_commands("These remain. CI runs the suites, but only a slice of the deep tests:", remaining_commands(paths))
     return 0
 
 

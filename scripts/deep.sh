@@ -4,7 +4,7 @@
 #
 #   scripts/deep.sh             all parts
 #   scripts/deep.sh power data  only these
-#   scripts/deep.sh tests/s3    only what the part `searches` runs in this directory
+#   scripts/deep.sh tests/interfaces/s3    only what the part `searches` runs in this directory
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 bin=$PWD/.venv/bin
@@ -12,7 +12,7 @@ bin=$PWD/.venv/bin
 searches() { # all tests marked `deep` that no other part runs, with new random seeds
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
-        --ignore tests/replication/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
+        --ignore tests/copying/replication/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
         --ignore tests/system/client_faults --ignore tests/docs/test_documents.py "$@"
 }
 
@@ -25,7 +25,7 @@ run_part() {
 
 manual() { scripts/clients.sh && "$bin/python" -m pytest -m deep tests/docs/test_documents.py; } # every example, in order
 
-general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/http tests/server/api tests/server/frontend tests/system/fuzz tests/s3 tests/system/security; } # no lane
+general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/common/http tests/server/api tests/server/frontend tests/system/fuzz tests/interfaces/s3 tests/system/security; } # no lane
 
 api() { "$bin/python" -m tests.system.conformance --fuzz; }
 
@@ -44,7 +44,7 @@ nemesis() {
 }
 
 sites() { # two sites under the nemesis, and replicators that are broken on purpose
-    "$bin/python" -m tests.replication.nemesis && "$bin/python" -m pytest -m deep tests/replication/test_nemesis.py
+    "$bin/python" -m tests.copying.replication.nemesis && "$bin/python" -m pytest -m deep tests/copying/replication/test_nemesis.py
 }
 
 providers() { scripts/clients.sh && "$bin/python" -m pytest -m deep tests/system/s3_clients; } # SeaweedFS and Garage
@@ -56,7 +56,7 @@ recovery() { # backups, standbys and imports that are killed or run out of space
 
 mounts() {
     [ -c /dev/fuse ] || modprobe fuse
-    "$bin/python" -m tests.mount.model_checking.checker --minutes 20
+    "$bin/python" -m tests.interfaces.mount.model_checking.checker --minutes 20
 }
 
 interfaces() { # the model checker across all interfaces, and the bugs of an earlier release that it must find

@@ -7,7 +7,9 @@ import itertools
 import os
 import signal
 import sys
+import tempfile
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,7 +28,14 @@ TESTS_ROOT = Path(__file__).parent
 # These start first, in this order, so that no core idles while a long test finishes at the end of a stage.
 SLOWEST_TESTS = tuple(
     f"tests/{name}"
-    for name in ("system/smoke/", "docs/test_documents.py", "mount/test_faults.py", "system/", "dashboard/", "mount/")
+    for name in (
+        "system/smoke/",
+        "docs/test_documents.py",
+        "interfaces/mount/test_faults.py",
+        "system/",
+        "server/dashboard/",
+        "interfaces/mount/",
+    )
 )
 # These install packages from an index, or run foreign clients that may insist on finding CAs.
 SYSTEM_CA_TEST_DIRS = tuple(
@@ -34,11 +43,32 @@ SYSTEM_CA_TEST_DIRS = tuple(
     for name in ("deploy", "repository", "system/ecosystem", "system/install", "system/recovery", "system/s3_clients")
 )
 SYSTEM_CA_FILE = os.environ.get("SSL_CERT_FILE")
+# A directory in memory, which the Makefile offers to the stages whose other files are on a disk. Deleting the 256 chunk
+# directories of a node can take a disk half a second.
+MEMORY = os.environ.get("RAFTFS_TEST_MEMORY")
+DISK = tempfile.gettempdir()
+# In all other tests, `tempfile` uses MEMORY, and so does a LocalCluster without a directory.
+ALL_ON_DISK_DIRS = tuple(
+    TESTS_ROOT / name for name in ("interfaces/csi", "system/corruption", "system/faults", "system/operations")
+)
+# These create many nodes in `tmp_path`, and test nothing about the disk.
+TMP_PATH_IN_MEMORY_DIRS = tuple(
+    TESTS_ROOT / name for name in ("copying/replication", "system/recovery", "system/security", "system/upgrades")
+)
 # The Makefile's selections for the stages that only `stage_of` assigns. Any file may have tests of the others.
 STAGE_BY_SELECTION = {
     "not cluster and not integration and not deep": "quick",
     "integration and not cluster and not deep": "integration",
 }
+
+# pytest shows the operands of a failed assertion only in test modules, and in these support modules with many checks.
+pytest.register_assert_rewrite(
+    "tests.interfaces.s3.gateway_pair",
+    "tests.interfaces.s3.operations.version_checks",
+    "tests.server.offline.interrupted_recovery",
+    "tests.system.s3_clients.migrations",
+    "tests.system.security.interface_callers",
+)
 
 # Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
 # `--hypothesis-profile search` generates new ones.
@@ -54,6 +84,9 @@ if sys.platform != "win32":
 
 # The default depends on the machine's cores. `RAFTFS_WORKERS=2 pytest` gives all frontends and gateways two workers.
 os.environ.setdefault("RAFTFS_WORKERS", "1")
+
+if MEMORY:
+    os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", DISK)  # or the first test would decide where `tmp_path` is
 
 # Spawned processes import their test's module. The clone comes last, so that tox still tests the installed wheel.
 sys.path.append(str(TESTS_ROOT.parent))
@@ -72,6 +105,26 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
         yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def caller_of_direct_calls() -> Iterator[None]:
+    """Tests that call a node's services directly do so as a client without access control. No request inherits this
+    caller: HTTP requests, those of peers and simulated processes start without one."""
+    callers = sys.modules.get("raftfs.server.service.caller")  # not every platform can import the server
+    with nullcontext() if callers is None else callers.CallerScope(callers.TRUSTED_CLIENT):
+        yield
+
+
+@pytest.fixture
+def tmp_path(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]:
+    if MEMORY and _is_below(request.path, TMP_PATH_IN_MEMORY_DIRS):
+        with tempfile.TemporaryDirectory(dir=MEMORY, ignore_cleanup_errors=True) as parent:
+            path = Path(parent, tmp_path.name)
+            path.mkdir(mode=0o700)
+            yield path
+    else:
+        yield tmp_path
 
 
 @pytest.fixture(scope="session")
@@ -93,6 +146,12 @@ def raftfs_client(raftfs_cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch)
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    _choose_system_cas(item)
+    if MEMORY:
+        tempfile.tempdir = DISK if _is_below(item.path, ALL_ON_DISK_DIRS) else MEMORY
+
+
+def _choose_system_cas(item: pytest.Item) -> None:
     """Spare the processes that tests start from loading the system's CAs, which takes each 0.1 s with OpenSSL 3.0."""
     if not _is_below(item.path, SYSTEM_CA_TEST_DIRS):
         os.environ["SSL_CERT_FILE"] = os.devnull

@@ -35,7 +35,7 @@ class Group:
 GROUPS = (  # a case belongs to the first group that has its path
     Group(("tests/system/powercut",), slices=4),
     Group(("tests/system/nemesis",), slices=3),
-    Group(("tests/replication/test_nemesis.py",), slices=1),
+    Group(("tests/copying/replication/test_nemesis.py",), slices=1),
     Group(("tests/system/interfaces",), slices=3),
     Group(("tests/deploy",), slices=3),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended

@@ -4,7 +4,7 @@ from typing import Final
 
 TIME_SHARES: Final = {
     "s3": 44, "library": 24, "programs": 20, "etcd": 6, "failover": 6, "mount": 40, "growth": 20, "memory": 10,
-    "network": 30, "lifecycle": 10, "recovery": 20, "scale": 100, "slow_clients": 20, "overload": 100,
+    "network": 30, "lifecycle": 10, "recovery": 20, "scale": 100, "slow_clients": 20, "overload": 100, "keys": 10,
 }  # fmt: skip
 """All sets, each with its relative share of ``--time-limit``."""
 

@@ -34,7 +34,7 @@ T = TypeVar("T")
 # them. Even the shortest lasts 40 s, so that it is still running during the measurements.
 _UPLOAD_SIZES: Final = (4_400_000, 1_100_000, 1_100_000, 900_000, *[400_000] * 16)
 _DOWNLOAD_SIZES: Final = (5_000_000, 2_000_000, 1_100_000, 900_000)
-_PEER: Final = "MinIO"  # its failures are a result; those of raftfs to return an upload end the run
+_PEER: Final = "MinIO"  # its unreadable uploads are only printed; one of raftfs ends the run
 _DOWNLOADED_FILES: Final = 12
 _VERIFIED_UPLOADS: Final = 100
 _MEDIUM_PUTS_MAX: Final = 512
@@ -118,7 +118,6 @@ def _measure_system(run: Run, column: str, system: _System) -> None:
     stored = [upload for upload, failure in zip(uploads, failures[::2], strict=True) if not failure]
     unreadable = _run(store, _count_unreadable(store, factory, stored[:_VERIFIED_UPLOADS]))
     verify(column == _PEER or not unreadable, f"{unreadable} acknowledged uploads cannot be read back")
-    run.record(f"Unreadable uploads, of {_VERIFIED_UPLOADS} checked", "files", column, Sample(unreadable))
     if store.retries:
         run.result.retries[column] = store.retries
 

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import Final, NoReturn
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.workers import Worker, WorkerGroup
 from raftfs.common.workers.group import running_as
 from raftfs.errors import RaftfsError
@@ -60,7 +61,10 @@ class Supervisor:
         self._frozen_s = self._manager.watchdog_s or limits.WORKER_FROZEN_S
         self._processes: dict[int, _Process] = {}  # by worker number
         self._start_at_s = {0: 0.0}  # the first worker starts alone, so that a startup error is printed only once
-        self._backoff_s = [0.0] * group.count
+        self._backoffs = [
+            Backoff(limits.WORKER_BACKOFF_S_MIN, limits.WORKER_BACKOFF_S_MAX, first_at_once=True)
+            for _ in range(group.count)
+        ]
         self._signal_reader, self._signal_writer = socket.socketpair()
         self._lifeline_reader, self._lifeline_writer = os.pipe()
         self._now_s = 0.0
@@ -261,7 +265,7 @@ class Supervisor:
             self._stop()
             return
         if self._now_s - process.started_s > limits.WORKER_BACKOFF_S_MAX:
-            self._backoff_s[number] = 0.0
+            self._backoffs[number].reset()
         reason = f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
         self._restart_or_fail(number, f"worker {number} (pid {process.pid}) {reason}")
 
@@ -269,10 +273,9 @@ class Supervisor:
         if not self._is_ready:
             self._fail(problem)
             return
-        delay_s = self._backoff_s[number]
+        delay_s = self._backoffs[number].advance()
         log.error("%s; restarting it%s", problem, f" in {delay_s:g} s" if delay_s else "")
         self._start_at_s[number] = self._now_s + delay_s
-        self._backoff_s[number] = min(max(2 * delay_s, limits.WORKER_BACKOFF_S_MIN), limits.WORKER_BACKOFF_S_MAX)
 
     def _kill_unresponsive_workers(self) -> None:
         for number, process in self._processes.items():

@@ -18,6 +18,7 @@ from typing import Final, Self
 from raftfs.client import AsyncClient
 from raftfs.client.connections import Connection
 from raftfs.client.options import Options, create_client_ignoring_env
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk import fsync
 from raftfs.common.net.addresses import in_the_clear, split_address
 from raftfs.common.net.tokens import digest_of, make_token, read_token
@@ -180,7 +181,7 @@ class StandaloneServer:
 
     async def _set_up_until_done(self, client: AsyncClient) -> None:
         """The node keeps running after an error: the cluster may need its vote, and the operator its HTTP API."""
-        delay_s = _RETRY_S_MIN
+        backoff = Backoff(_RETRY_S_MIN, _RETRY_S_MAX)
         while True:
             try:
                 await self._register_addresses(client)
@@ -192,8 +193,7 @@ class StandaloneServer:
                 log.warning("S3 is not available yet; waiting for the cluster: %s", error.detail)
             except (RaftfsError, OSError) as error:
                 log.error("S3 is not available, because the set-up failed; retrying: %s", error)
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, _RETRY_S_MAX)
+            await backoff.sleep()
 
     async def _register_addresses(self, client: AsyncClient) -> None:
         """Update the addresses of an only member, at which new members will have to reach it."""

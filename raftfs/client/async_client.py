@@ -15,6 +15,7 @@ from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
 from raftfs.client.callbacks import run_callers_code
+from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, open_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
@@ -35,7 +36,7 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 
 
-class AsyncClient(FileTransferMixin, Namespaces):
+class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     """A client for a raftfs cluster. It can connect through any node or frontend.
 
     - ``endpoints``: one or more URLs, or the name of a connection that ``raftfs connection create`` has saved. The

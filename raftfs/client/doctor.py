@@ -44,7 +44,7 @@ async def diagnose_with_transfers(
 def _connect_to(client: AsyncClient, timeout_s: float, url: str) -> AsyncClient:
     """Return a new client with the same credentials for exactly one server."""
     seconds = min(timeout_s, client.options.deadline_s)
-    token = client.options.token if client._keeper is None else client._keeper.token
+    token = client._transport.credentials.token
     options = replace(
         client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds, direct=False
     )

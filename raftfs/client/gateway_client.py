@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
-from typing import ClassVar, Final, Literal, NamedTuple, TypeVar
+from typing import ClassVar, Final, Literal, NamedTuple
 from urllib.parse import quote
-
-from multidict import CIMultiDict
-from yarl import URL
+from weakref import WeakValueDictionary
 
 from raftfs import limits
 from raftfs.client.api import legacy
 from raftfs.client.api.staging import copy_to_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
+from raftfs.client.http.channel import Profile
+from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.download import Download, enforce_call_timeout, open_download_with_entry
 from raftfs.client.http.local_download import LocalDownload, parse_local_entry
-from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
@@ -31,10 +30,10 @@ from raftfs.client.http.responses import (
     read_response,
     read_response_as_model,
 )
-from raftfs.client.http.routing.endpoints import DirectRouter
+from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads, delete_upload, discard_uploads
 from raftfs.client.http.uploading.upload_relay import relay_upload
-from raftfs.client.options import Options
+from raftfs.client.options import create_client_ignoring_env
 from raftfs.common import paths
 from raftfs.common.http import header_names
 from raftfs.common.http.conditions import ByteRange
@@ -63,7 +62,6 @@ from raftfs.errors import (
 from raftfs.models import Entry, EntryList, Grant, S3Secret, UploadList, VersionList
 from raftfs.models.transactions import FilePart
 
-T = TypeVar("T")
 AclScope = Literal["all", "shares"]
 
 _CREATED: Final = frozenset({201})
@@ -102,73 +100,6 @@ async def _read_key_page(response: NodeResponse) -> KeyListingPage:
         raise BadAnswer(f"the response from {response.url} is not a valid listing ({error})") from None
 
 
-class _GatewayTransport(MultiplexedTransport):
-    """Transfers proceed at the pace of the gateway's clients. None may therefore wait for another one's connection, and
-    each buffers little. The gateway's server limits their number."""
-
-    _transfers_max = limits.HTTP_CONNECTIONS_MAX
-    _read_buffer_bytes = limits.ANSWER_HELD_BYTES_MAX // 2
-
-    @property
-    def router(self) -> DirectRouter:
-        return self._router
-
-    async def get_from_member(self, url: str, target: str, timeout_s: float) -> bytes:
-        """Send one GET to a member, without retries, and return the body of a successful response."""
-        headers = CIMultiDict(self._with_session(self._build_headers(Request("GET", target)), url))
-
-        def send_http() -> Awaitable[NodeResponse]:
-            return self._send_http(url, "GET", URL(url + target, encoded=True), headers, None)
-
-        try:
-            async with asyncio.timeout(timeout_s):
-                response = await self._pool.send(url, self._tls_context(url), "GET", target, headers, b"", send_http)
-                body = await read_response(response)
-        except ATTEMPT_ERRORS as error:
-            raise Unavailable(f"no response from {url}: {str(error) or 'timed out'}") from None
-        if response.status != 200:
-            raise parse_error(response.status, response.headers, body, url)
-        return body
-
-
-class _AnonymousTransport(_GatewayTransport):
-    async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
-        return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
-
-    def start_read(
-        self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
-    ) -> PendingRequest | None:
-        return super().start_read(method, f"{target}?public=true", byte_range, on_response)
-
-
-class _ProbeTransport(_AnonymousTransport):
-    def _build_headers(self, request: Request) -> dict[str, str]:
-        return {**super()._build_headers(request), header_names.PROBE: "true"}
-
-
-class _S3KeyTransport(_GatewayTransport):
-    def __init__(self, options: Options, key_digest: bytes) -> None:
-        super().__init__(options)
-        self._authorization = f"{header_names.S3_KEY_SCHEME} {key_digest.hex()}"
-
-    def _build_headers(self, request: Request) -> dict[str, str]:
-        headers = super()._build_headers(request)
-        headers["Authorization"] = self._authorization
-        return headers
-
-
-class _AnonymousWriterTransport(_GatewayTransport):
-    def __init__(self, options: Options, bucket: str) -> None:
-        super().__init__(options)
-        self._bucket = bucket
-
-    def _build_headers(self, request: Request) -> dict[str, str]:
-        headers = super()._build_headers(request)
-        token = headers.get("Authorization", "").removeprefix("Bearer ")
-        headers["Authorization"] = f"{header_names.ANONYMOUS_SCHEME} {self._bucket} {token}".rstrip()
-        return headers
-
-
 class GatewayClient(AsyncClient):
     """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
 
@@ -176,35 +107,81 @@ class GatewayClient(AsyncClient):
     _slice_headers: ClassVar[Mapping[str, str]] = {}
     has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
     last_grants: list[Grant] | None = None  # of this client's key, when the S3 gateway last fetched them
+    _is_view = False
+    # Transfers proceed at the pace of the gateway's clients. None may therefore wait for another one's connection, and
+    # each buffers little. The gateway's server limits their number.
+    _channel_profile = Profile(
+        leader_reads=True,
+        multiplexes="all",
+        is_unattended=True,
+        transfers_max=limits.HTTP_CONNECTIONS_MAX,
+        read_buffer_bytes=limits.ANSWER_HELD_BYTES_MAX // 2,
+    )
 
     @cached_property
-    def _transport(self) -> _GatewayTransport:
-        return _GatewayTransport(self.options)
+    def _caller_credentials(self) -> Credentials:
+        return Credentials(self.options.token)  # never the session of the user who runs the gateway
+
+    @cached_property
+    def _views(self) -> WeakValueDictionary[Credentials, GatewayClient]:
+        return WeakValueDictionary()
+
+    def acting_as(self, credentials: Credentials) -> GatewayClient:
+        """Return a view that sends these credentials over this client's connections, and need not be closed.
+        Concurrent requests of one caller get the same view, so that they share its connection limits."""
+        view = self._views.get(credentials)
+        if view is None:
+            view = create_client_ignoring_env(GatewayClient, replace(self.options, token=None, jwt=None))
+            view._is_view = True
+            view._caller_credentials = credentials
+            view._transport = Transport(self._transport.channel, credentials)
+            self._views[credentials] = view
+        return view
+
+    async def close(self) -> None:
+        if not self._is_view:
+            await super().close()
 
     @cached_property
     def token_digest(self) -> str:
-        """The digest by which nodes know the token of a key's client, in hex."""
-        digest = digest_of(self.options.token or "")
+        """The digest by which nodes know the token of a key's view, in hex."""
+        if self._caller_credentials.s3_key_digest is not None:
+            return self._caller_credentials.s3_key_digest
+        digest = digest_of(self._caller_credentials.token or "")
         assert digest is not None, "the tokens of keys are given literally"
         return digest.hex()
 
     @property
     def cached_leader_url(self) -> str | None:
         """The member to which ``start_read`` would send a read."""
-        return self._transport.router.cached_leader_url
+        return self._transport.channel.router.cached_leader_url
 
     def refresh_leader_soon(self) -> None:
-        self._transport.router.refresh_soon()
+        self._transport.channel.router.refresh_soon()
 
     async def find_member_url(self, cluster_id: str, member_id: str) -> str | None:
         """Return the URL of a member of this client's cluster, or None unless it responds there."""
-        for endpoint in dict.fromkeys((self._transport.failover.url, *self.options.endpoints)):
-            if (url := await self._transport.router.find_member_url(endpoint, cluster_id, member_id)) is not None:
+        channel = self._transport.channel
+        for endpoint in dict.fromkeys((channel.failover.url, *self.options.endpoints)):
+            url = await channel.router.find_member_url(endpoint, cluster_id, member_id)
+            if url is not None and self._caller_credentials.may_send_to(url):
                 return url
         return None
 
     async def get_from_member(self, url: str, target: str, timeout_s: float) -> bytes:
-        return await self._transport.get_from_member(url, target, timeout_s)
+        """Send one GET to a URL from ``find_member_url``, and return the body of a successful response."""
+        channel = self._transport.channel
+        headers = {"Accept-Encoding": "identity", **self._caller_credentials.current().headers_for(url)}
+        try:
+            async with asyncio.timeout(timeout_s):
+                response = await channel.get(url, target, headers)
+                body = await read_response(response)
+        except ATTEMPT_ERRORS as error:
+            raise Unavailable(f"no response from {url}: {str(error) or 'timed out'}") from None
+        channel.start_multiplexing(url)
+        if response.status != 200:
+            raise parse_error(response.status, response.headers, body, url)
+        return body
 
     async def report_local_reads(self, results: Mapping[str, int], size: int, revisions: Iterable[int]) -> None:
         query = {
@@ -217,7 +194,11 @@ class GatewayClient(AsyncClient):
 
     def track_members(self) -> None:
         """Start learning the cluster's members now, because the first request may come after the endpoints are gone."""
-        self._transport.get_session()
+        self._transport.open()
+
+    async def has_access_control(self) -> bool:
+        """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject this caller."""
+        return (await self.auth.whoami()).name is not None
 
     async def supports_public_versions(self) -> bool:
         """Return True if the cluster's data format has public versions and the public access block."""
@@ -272,7 +253,7 @@ class GatewayClient(AsyncClient):
             header = None if byte_range is None else byte_range.header
             entry, download = await self.open_file_download(path, byte_range=header, revision=revision, pending=pending)
             if download.stop - download.start > limits.FRAMED_BODY_BYTES_MAX:
-                self._transport.router.discover_soon()  # local reads need the leader's URL
+                self._transport.channel.router.discover_soon()  # local reads need the leader's URL
             return RangeDownload(entry, download, byte_range)
         seen = await self.stat(path, revision=revision)
         if if_range(seen):
@@ -347,13 +328,14 @@ class GatewayClient(AsyncClient):
         return await self._transport.send(request if pending is None else pending.as_request(), consume)
 
     async def read_s3_secret(self, name: str) -> tuple[S3Secret, bool]:
-        """Return the secret of an S3 key, and whether all nodes reject an ``S3KeyClient`` whose key is revoked."""
+        """Return the secret of an S3 key, and whether all nodes reject the ``s3_key_digest`` of a revoked key."""
 
         async def consume(response: NodeResponse) -> tuple[S3Secret, bool]:
             found = await read_response_as_model(S3Secret, response)
             return found, header_names.CHECKS_S3_KEYS in response.headers
 
-        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", headers={CHECKS_ACTIONS: "true"})
+        target = f"/v1/tokens/{quote(name, safe='')}/s3"
+        request = Request("GET", target, headers={CHECKS_ACTIONS: "true"}, is_key_lookup=True)
         return await self._transport.send(request, consume)
 
     async def first_entry_in_key_order(self, path: StorePath) -> Entry | None:
@@ -444,26 +426,11 @@ class GatewayClient(AsyncClient):
         query = {"path": paths.normalize(path), "beginning": name_prefix, "after": after, "limit": str(limit)}
         return await self._fetch_json(Request("GET", "/v1/uploads", query=query), UploadList)
 
-
-class AnonymousClient(GatewayClient):
-    """A client that reads only public paths, even in a cluster without access control."""
-
-    @cached_property
-    def _transport(self) -> _GatewayTransport:
-        return _AnonymousTransport(self.options)
-
-
-class PublicAccessProbe(GatewayClient):
-    """Finds out what an ``AnonymousClient`` could read. It has the gateway's credentials, so that the nodes do not log
-    a negative result as a denied request."""
-
-    @cached_property
-    def _transport(self) -> _GatewayTransport:
-        return _ProbeTransport(self.options)
-
     async def has_public_acl(self, path: str, scope: AclScope) -> bool:
         """Return True if an ACL lets anyone read the path; bucket policies and shares without listing do not count.
-        With the scope "shares", public versions do not count either, and the path need not exist."""
+        With the scope "shares", public versions do not count either, and the path need not exist. The credentials
+        must be those of a probe."""
+        assert self._caller_credentials.is_public, "the caller's own permissions would count"
         request = Request("HEAD", encoding.file_url_path(path), headers={header_names.ACL_ONLY: scope})
         try:
             await self._transport.send(request, read_response)
@@ -472,27 +439,3 @@ class PublicAccessProbe(GatewayClient):
         except (Unauthorized, Forbidden, InvalidRequest):  # InvalidRequest: from an older release
             return False
         return True
-
-
-class AnonymousWriterClient(GatewayClient):
-    """A client with the permissions that a bucket's policy gives everyone. ``options`` are those of the gateway."""
-
-    def __init__(self, options: Options, bucket: str) -> None:
-        self.options = options
-        self._bucket = bucket
-
-    @cached_property
-    def _transport(self) -> _GatewayTransport:
-        return _AnonymousWriterTransport(self.options, self._bucket)
-
-
-class S3KeyClient(GatewayClient):
-    """A client for a cluster without access control. Its requests name an S3 key, by the digest of the key's token."""
-
-    def __init__(self, options: Options, key_digest: bytes) -> None:
-        self.options, self._key_digest = options, key_digest
-        self.token_digest = key_digest.hex()
-
-    @cached_property
-    def _transport(self) -> _GatewayTransport:
-        return _S3KeyTransport(self.options, self._key_digest)

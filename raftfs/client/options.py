@@ -131,7 +131,7 @@ class Configured(EarlierNames):
         return cls(**arguments)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return (type(self).from_options, (self.options,))
+        return (type(self).from_options, (self.options,))  # type: ignore[attr-defined]  # see earlier_name
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({list(self.options.endpoints)!r})"

@@ -5,9 +5,14 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable
 from types import MethodType
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 from raftfs.compatibility.earlier_names import HIDDEN_NAMES, EarlierAsyncNames
+
+F = TypeVar("F")
+
+MYPY = False
+"""True only for mypy. Under this condition, a mixin declares an ``earlier_name`` that the client's own code calls."""
 
 NAMESPACE_NAMES: Final = frozenset({"buckets", "history", "shares"})
 """The earlier names that are now also the names of namespaces."""
@@ -29,10 +34,13 @@ def add_method(base: type, name: str, function: Callable[..., Any], namespace: t
         HIDDEN_NAMES.add(name)
 
 
-class earlier_name:
-    """Decorates a method that has no new name. It is defined as ``_name``, so that editors do not offer it, and becomes
+def earlier_name(method: F) -> F:
+    """Decorate a method that has no new name. It is defined as ``_name``, so that editors do not offer it, and becomes
     the method ``name`` of its class."""
+    return cast(F, _Renamed(method))
 
+
+class _Renamed:
     def __init__(self, function: Any) -> None:
         self._function = function
 

@@ -1,7 +1,7 @@
 """The base classes that hold the names which client methods had before they moved into namespaces.
 
 An earlier name is a real method, and the new name is looked up through it. A subclass that overrides it, or a test that
-patches it, therefore affects both names. Type checkers and editors read ``earlier_names.pyi`` instead of this module.
+patches it, therefore affects both names. Their types are in ``raftfs/client/earlier_names.pyi``.
 """
 
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""What an application and its node's process send each other. Both run the same release.
+"""The messages between an application and its node's process. Both run the same release.
 
 The *channel* is a stream with one JSON message per line: ``Start`` and later ``STOP`` to the node, and events from it.
 The *request socket* carries datagrams to the node, each with a socket for its ``Report``. All threads and forks of the

@@ -27,7 +27,7 @@ Call: TypeAlias = Literal["rename", "copy"]
 
 
 class PendingEntry(NamedTuple):
-    """What a path will be after the operations of a transaction."""
+    """The state of a path after the operations of a transaction."""
 
     type: EntryType | None  # None if it will not exist
     stored_at: str | None = None  # its path before the transaction, unless that creates it

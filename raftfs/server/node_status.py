@@ -1,4 +1,4 @@
-"""What a node reports about itself to the application that embeds it."""
+"""The status that a node reports to the application that embeds it."""
 
 from __future__ import annotations
 

@@ -165,7 +165,7 @@ async def test_lease(fs: AsyncClient, folder: str) -> None:
         await fs.write(folder, b"a", lease=lease)
     with pytest.raises(RuntimeError, match="only once"):
         await lease.__aenter__()
-    assert folder not in [one.name for one in await fs.lease_list()]
+    assert folder not in [one.name for one in await fs.leases.list()]
 
 
 async def run_to_its_first_result(result: Any) -> None:

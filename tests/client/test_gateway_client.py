@@ -7,11 +7,16 @@ import os
 from collections.abc import AsyncGenerator
 
 import aiohttp
+import pytest
 from aiohttp import web
 
+from raftfs import limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
+from raftfs.client.http.retry import AttemptFailure
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response, json_response
 from raftfs.common.net.file_parts import SocketPart
+from raftfs.common.net.tokens import make_token
 from tests.support.scripted_server import ENTRY, ScriptedServer, content
 
 BIG = os.urandom(20_000_000)
@@ -68,6 +73,52 @@ async def test_multiplexed_read_without_a_response_is_retried() -> None:
     ):
         while store.will_hang:
             assert await fs.read("/f") == b"x"
+
+
+class BusyStore:
+    """Serves reads, but never responds to those with a token."""
+
+    has_audit_log, deadline_s = False, 600.0
+
+    def __init__(self) -> None:
+        self.metrics = HttpMetrics()
+        self.was_multiplexed = False
+
+    async def respond(self, request: Request) -> Response:
+        if "Authorization" in request.headers:
+            await asyncio.Event().wait()
+        if request.target == "/v1/files/f":
+            self.was_multiplexed = "Host" not in request.headers
+        return Response(b"x", headers={"ETag": '"r5"', "Raftfs-Revision": "9", **TIME_HEADERS})
+
+
+async def test_caller_is_served_while_others_fill_the_multiplexed_connection() -> None:
+    store = BusyStore()
+    async with (
+        HttpServer(store, "127.0.0.1:0", grace_s=0.1) as server,
+        GatewayClient(server.url, direct=False, deadline_s=600, attempt_s=200) as fs,
+    ):
+        while not store.was_multiplexed:
+            await fs.read("/f")
+        views = [fs.acting_as(Credentials(make_token())) for _ in range(limits.FRAMED_REQUESTS_MAX)]
+        reads = [asyncio.create_task(view.read("/f")) for view in views]
+        await asyncio.sleep(0)
+        assert await fs.read("/f") == b"x"
+        assert not store.was_multiplexed
+        for read in reads:
+            read.cancel()
+        await asyncio.wait(reads)
+
+
+@pytest.mark.parametrize("more", [{}, {"anonymous_bucket": "b"}, {"is_public": True, "is_probe": True}])
+def test_credentials_reveal_no_token_in_the_clear(more: dict[str, object]) -> None:
+    token = make_token()
+    credentials = Credentials(token, **more)
+    assert token not in repr(credentials)
+    for url in ("https://node.example", "http://127.0.0.1:1"):
+        assert credentials.headers_for(url)["Authorization"].endswith(token)
+    with pytest.raises(AttemptFailure):
+        credentials.headers_for("http://node.example")
 
 
 class RelayGateway:

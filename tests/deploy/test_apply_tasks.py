@@ -13,7 +13,7 @@ from raftfs.testing import LocalCluster
 from raftfs_cli.main import run
 from tests.deploy.harness.controller import DEPLOY, PlaybookResult
 from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.deep
@@ -47,16 +47,16 @@ def test_file_is_validated_and_applied_once_except_on_a_standby(tmp_path: Path) 
         assert "Check whether the cluster is a standby" not in rejected.output
         assert play(tmp_path, cluster, "--check", raftfs_status={}).changed_hosts == {"n1": 1}
         assert "\nkey my_app: create\n" in play(tmp_path, cluster, "--check").output
-        assert fs.token_list() == []
+        assert fs.admin.tokens.list() == []
         assert play(tmp_path, cluster).changed_hosts == {"n1": 1}
-        assert fs.token_s3_secret("my_app") == APP_SECRET
+        assert fs.admin.tokens.s3_secret("my_app") == APP_SECRET
         again = play(tmp_path, cluster)
         assert (again.code, again.changed_hosts) == (0, {}), again.output
 
         with LocalCluster(nodes=1) as standby, standby.client() as copy:
             assert run(["follow", "--from", cluster.url, "--to", standby.url, "--once", "--without", "tokens"]) == 0
             assert "raftfs_apply_file is skipped" in play(tmp_path, standby).output
-            assert copy.token_list() == []
+            assert copy.admin.tokens.list() == []
             assert run(["follow", "--to", standby.url, "--promote"]) == 0
             assert play(tmp_path, standby).changed_hosts == {"n1": 1}
-            assert copy.token_s3_secret("my_app") == APP_SECRET
+            assert copy.admin.tokens.s3_secret("my_app") == APP_SECRET

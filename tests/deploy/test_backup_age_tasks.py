@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from tests.deploy.harness.controller import DEPLOY
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 
 pytestmark = pytest.mark.deep
 

@@ -11,10 +11,10 @@ import pytest
 import yaml
 
 import raftfs
+from tests.deploy.ansible_files import PLAYBOOKS as ALL_FILES
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.site_repository import SiteRepository
-from tests.deploy.test_conditions import PLAYBOOKS as ALL_FILES
-from tests.deploy.test_inventories import PLAYBOOKS
+from tests.deploy.playbook_runs import PLAYBOOKS
 
 
 def load(name):

@@ -12,10 +12,8 @@ import pytest
 import yaml
 from jinja2 import Environment, nodes
 
-from tests.support.repository import ROOT
+from tests.deploy.ansible_files import DEPLOY, PLAYBOOKS
 
-DEPLOY = ROOT / "deploy"
-PLAYBOOKS = [*DEPLOY.glob("*.yml"), *DEPLOY.glob("plays/*.yml"), *DEPLOY.glob("roles/*/tasks/*.yml")]
 CONDITION_KEYS = {"when", "until", "failed_when", "changed_when", "that"}
 BOOLEAN_NAMES = {"ansible_check_mode"}
 

@@ -4,36 +4,16 @@ inventory, and names that no playbook knows. No machine is contacted."""
 from __future__ import annotations
 
 import fcntl
-import os
-import shutil
-import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.support.host_resources import skip_unsupported
+from tests.deploy.playbook_runs import DEPLOY, PLAYBOOKS, start_playbook
 from tests.support.repository import ROOT
 
-DEPLOY = ROOT / "deploy"
-PLAYBOOKS = sorted(path.name for path in DEPLOY.glob("*.yml") if path.name != "galaxy.yml")
 GOOD = "all: {children: {raftfs_nodes: {hosts: {n1: {ansible_host: 192.0.2.1}}}}}\n"
-
-
-def start_playbook(folder: Path, playbook: str, *options: str) -> subprocess.Popen[str]:
-    """Start a playbook from another directory, without an Ansible configuration."""
-    bin_dir = Path(sys.executable).parent
-    program = shutil.which("ansible-playbook", path=f"{bin_dir}:{os.environ['PATH']}")
-    if program is None:
-        skip_unsupported("what the playbooks refuse; ansible-playbook is not here")
-    own = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
-    return subprocess.Popen(
-        [program, "--inventory", "hosts.yml", str(DEPLOY / playbook), *options],
-        cwd=folder, env=own | {"ANSIBLE_HOME": str(folder / "ansible"), "ANSIBLE_NOCOLOR": "1"},
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-    )  # fmt: skip
 
 
 def run_expecting_failure(folder: Path, playbook: str, *options: str) -> str:

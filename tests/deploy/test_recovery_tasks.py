@@ -12,7 +12,7 @@ import yaml
 from raftfs.common.net.tokens import make_token
 from raftfs.testing import LocalCluster
 from tests.deploy.harness.controller import DEPLOY
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 
 pytestmark = pytest.mark.deep
 

@@ -13,7 +13,7 @@ from raftfs import AsyncClient
 from raftfs.common import encryption
 from raftfs.copying import backup
 from tests.deploy.harness.controller import DEPLOY
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 from tests.support.clusters import run_cluster
 from tests.support.host_resources import skip_unsupported
 
@@ -24,7 +24,7 @@ ROLE = DEPLOY / "roles/raftfs"
 
 async def back_up(url, token, directory):
     async with AsyncClient(url, token=f"@{token}") as client:
-        await client.token_create("app", ["reader:/"])
+        await client.admin.tokens.create("app", ["reader:/"])
         await backup.create(client, directory)
 
 
@@ -59,7 +59,7 @@ def test_private_key_is_lent_to_the_host_only_for_the_restore(tmp_path):
         process = start_playbook(tmp_path, str(tmp_path / "play.yml"), "--diff", "--extra-vars", json.dumps(given))
         output, _ = process.communicate(timeout=300)
         assert process.returncode == 0, output
-        assert [one.name for one in root.token_list()] == ["app"]
+        assert [one.name for one in root.admin.tokens.list()] == ["app"]
     assert "restored 1 credential (app)" in output
     assert "AGE-SECRET-KEY" not in output
     assert list(lent.iterdir()) == []

@@ -10,7 +10,7 @@ import yaml
 
 from raftfs.testing import LocalCluster
 from tests.deploy.harness.controller import DEPLOY, PlaybookResult
-from tests.deploy.test_inventories import start_playbook
+from tests.deploy.playbook_runs import start_playbook
 
 pytestmark = pytest.mark.deep
 
@@ -39,7 +39,7 @@ def test_cluster_gets_a_witness_and_returns_to_full_replicas(tmp_path: Path) -> 
     with LocalCluster(nodes=3) as cluster, cluster.client() as fs:
 
         def placement() -> tuple[int, str | None]:
-            report = fs.cluster_placement()
+            report = fs.admin.cluster.placement()
             return report.copies, report.witness.id if report.witness else None
 
         assert (play(tmp_path, cluster, "--check", n3=True), placement()) == ({"n1": 1}, (0, None))

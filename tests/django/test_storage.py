@@ -189,7 +189,7 @@ def test_collectstatic_uploads_only_changes_and_the_urls_work(raftfs_client: Cli
         manifest = {"BACKEND": f"{__name__}.ManifestStorage", "OPTIONS": {"location": "/shop/static"}}
         with override_settings(STORAGES={"staticfiles": manifest}):
             collect(clear=True)
-            raftfs_client.share("/shop/static", public=True, listing=False)
+            raftfs_client.shares.create("/shop/static", public=True, listing=False)
             with urllib.request.urlopen(storages["staticfiles"].url("css/site.css") + "?public=true") as response:
                 assert response.headers["Content-Type"] == "text/css"
                 assert storages["staticfiles"].stored_name("logo.svg") in response.read().decode()

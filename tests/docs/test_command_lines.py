@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from raftfs_cli.terminal import help_text
 from tests.support import command_examples, command_parser, releases
 from tests.support.command_examples import Example
 from tests.support.repository import ROOT
@@ -24,8 +25,6 @@ FILES_WITH_ALIASES = (
     "docs/operations/upgrade.md",
     "docs/reference/cli.md",
     "docs/design/",
-    # The state machine's messages are part of the released data formats.
-    "raftfs/server/state/",
 )
 
 EXEMPT = {
@@ -38,7 +37,21 @@ EXEMPT = {
 SOURCES = {
     "pages": ("*.md", "docs/**/*.md", "deploy/**/*.md"),
     "alerts and charts": ("deploy/**/alerts.yml", "deploy/**/NOTES.txt", "deploy/**/values.yaml"),
-    "help and messages": ("cli/**/*.py", "raftfs/**/*.py", "raftfs/server/dashboard/static/**/*.html"),
+    "dashboard": ("raftfs/server/dashboard/static/**/*.html",),
+}
+
+FILES_WITH_OTHER_OPTIONS = (
+    "raftfs/fault_injection/",  # its programs have their own parsers
+    "raftfs/server/api/access/share_pages.py",  # CSS variables
+)
+
+UNLISTED_OPTIONS = {
+    # These messages respond to a user who has typed the earlier spelling.
+    "cli/commands/admin/follow.py": {"--back", "--promote"},
+    "cli/commands/files/listing.py": {"--deleted"},
+    # These are options of Helm and mc.
+    "cli/kubernetes/jobs.py": {"--no-hooks"},
+    "cli/terminal/help_topics.py": {"--remove"},
 }
 
 RENAMED_FUNCTIONS = {
@@ -94,6 +107,56 @@ def test_command_lines_parse_and_use_no_hidden_alias(patterns: tuple[str, ...]) 
 def test_wrong_command_line_is_detected(page: str, problem: str) -> None:
     (found,) = problems(command_examples.in_markdown(page))
     assert problem in found
+
+
+def modules() -> list[Path]:
+    return sorted([*ROOT.glob("cli/**/*.py"), *ROOT.glob("raftfs/**/*.py")])
+
+
+def listed_options(command: Any) -> set[str]:
+    """Return the options in the help of a command and of its visible subcommands."""
+    labels = " ".join(row.name for row in help_text.parameter_help_rows(command, command.params))
+    options = {"--help", *labels.replace(",", " ").split()}
+    for subcommand in getattr(command, "commands", {}).values():
+        if not subcommand.hidden:
+            options |= listed_options(subcommand)
+    return options
+
+
+def test_messages_recommend_only_listed_commands() -> None:
+    found = [problem for path in modules() for problem in problems_in_file(path)]
+    assert not found, "\n".join(found)
+
+
+def test_messages_name_only_listed_options() -> None:
+    listed = listed_options(command_parser.program())
+    unlisted = {}
+    for path in modules():
+        name = path.relative_to(ROOT).as_posix()
+        if name.startswith(FILES_WITH_OTHER_OPTIONS):
+            continue
+        named = set(command_examples.options_in_python(path.read_text(encoding="utf-8")))
+        if named - listed:
+            unlisted[name] = named - listed
+    assert unlisted == UNLISTED_OPTIONS
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        'f"{path} is corrupt: run `raftfs " "fsck`"',
+        'f"to repair it, run: raftfs fsck --data-dir {path}; then start the node"',
+        '"check the node (raftfs fsck)"',
+    ],
+)
+def test_hidden_command_in_a_message_is_detected(source: str) -> None:
+    (found,) = problems(command_examples.in_python(source))
+    assert "fsck is a hidden alias" in found
+
+
+def test_hidden_option_in_a_message_is_detected() -> None:
+    named = set(command_examples.options_in_python('"use --forget with --as-replicator"'))
+    assert named - listed_options(command_parser.program()) == {"--forget"}
 
 
 def changes_of_meaning(example: Example, meant: dict[str, Any]) -> Iterator[str]:

@@ -69,7 +69,7 @@ TESTED_ELSEWHERE = {
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
     "docs/how-to/testing.md": "tests/testing/test_plugin.py",
     "docs/how-to/recipes.md": "tests/system/s3_clients/test_recipes.py",
-    "docs/how-to/smb-sftp.md": "tests/mount/test_smb_and_sftp.py",
+    "docs/how-to/smb-sftp.md": "tests/interfaces/mount/test_smb_and_sftp.py",
     "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",
     "docs/operations/off-site-backup.md": "tests/system/recovery/test_off_site.py",
     "docs/reference/python.md": "signatures, no examples",

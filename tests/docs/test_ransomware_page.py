@@ -41,41 +41,43 @@ async def attack_without_purging(thief: GatewayClient) -> None:
 async def attack_as_writer(thief: GatewayClient) -> None:
     await thief.write("/data/report.txt", b"encrypted", metadata={"mode": "0o100000"})
     await thief.remove("/data/report.txt")
-    history = await thief.history("/data/report.txt")
-    await thief.forget("/data/report.txt", [one.revision for one in history.versions])
+    history = await thief.history.list("/data/report.txt")
+    await thief.history.delete("/data/report.txt", [one.revision for one in history.versions])
     await thief.remove("/data", recursive=True)
     await thief.write("/data/report.txt/README", b"pay us", parents=True)
     await thief.set_metadata("/data", {"owner": "thief"})
-    await thief.set_lifecycle("/data", [LifecycleRule(id="wipe", expire_s=3600, noncurrent_s=1)])
-    await thief.share("/data")
-    await thief.share("/data", public=True)
+    await thief.admin.lifecycle.set("/data", [LifecycleRule(id="wipe", expire_s=3600, noncurrent_s=1)])
+    await thief.shares.create("/data")
+    await thief.shares.create("/data", public=True)
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
-    await thief.set_bucket_policy("data", json.dumps({"Statement": statement}))
-    for snapshot in await thief.snapshot_list():
+    await thief.buckets.set_policy("data", json.dumps({"Statement": statement}))
+    for snapshot in await thief.snapshots.list():
         with suppress(Forbidden, ObjectLocked):
-            await thief.snapshot_delete(snapshot.name)
+            await thief.snapshots.delete(snapshot.name)
 
 
 async def attack_as_admin(thief: GatewayClient) -> None:
     await attack_as_writer(thief)
-    await thief.cluster_configure({"history_age_s": 0, "history_versions": 0, "snapshot_every_s": 0})
-    (snapshot,) = await thief.snapshot_list()
+    await thief.admin.cluster.set_settings({"history_age_s": 0, "history_versions": 0, "snapshot_every_s": 0})
+    (snapshot,) = await thief.snapshots.list()
     for locked in (True, False):
         with pytest.raises(ObjectLocked):
-            await thief.snapshot_create(snapshot.name, revision=snapshot.revision, expires_s=1, locked=locked)
-    await thief.snapshot_create("auto-19990101T000000Z", expires_s=86400, locked=True)
-    await thief.cluster_configure({"snapshot_keep_s": 1, "snapshot_locked": 0})
-    await thief.set_object_lock_config("/data", "compliance", days=1)
+            await thief.snapshots.create(snapshot.name, revision=snapshot.revision, expires_s=1, locked=locked)
+    await thief.snapshots.create("auto-19990101T000000Z", expires_s=86400, locked=True)
+    await thief.admin.cluster.set_settings({"snapshot_keep_s": 1, "snapshot_locked": 0})
+    await thief.admin.retention.enable("/data", "compliance", days=1)
     await thief.write("/data/deep/locked", b"pay us", parents=True)
-    await thief.cluster_configure({"retention_days_max": 0})
-    await thief.set_quota("/data", bytes_max=1)
-    await thief.set_cluster_cors(["*"])
-    await thief.binding_set("backdoor", "company", "sub", "thief", ["admin:/"])
-    await thief.token_revoke("owner")
-    await thief.token_create("backdoor", ["admin:/"], s3=True)
-    async with AsyncClient(thief.options.endpoints, token=await thief.token_create("gone", ["admin:/"])) as helper:
-        await helper.share("/")
-    await thief.token_revoke("gone")
+    await thief.admin.cluster.set_settings({"retention_days_max": 0})
+    await thief.admin.quotas.set("/data", bytes_max=1)
+    await thief.admin.cluster.set_cors(["*"])
+    await thief.admin.bindings.create("backdoor", "company", "sub", "thief", ["admin:/"])
+    await thief.admin.tokens.revoke("owner")
+    await thief.admin.tokens.create("backdoor", ["admin:/"], s3=True)
+    async with AsyncClient(
+        thief.options.endpoints, token=await thief.admin.tokens.create("gone", ["admin:/"])
+    ) as helper:
+        await helper.shares.create("/")
+    await thief.admin.tokens.revoke("gone")
     takeover = Transaction()
     takeover.marker = MarkerChange(if_match=0, marker=Marker(source="thief", paths=["/"], revision=1), is_hidden=True)
     await thief.commit(takeover)
@@ -93,17 +95,17 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
         token = (reader.folder / file).read_text().strip()
         (reader.folder / file).unlink()
         async with AsyncClient(url, token=root) as owner, GatewayClient(url, token=token) as thief:
-            await owner.token_create("owner", ["admin:/"], replace=True)
-            await owner.token_create("app", [grant], token=token, replace=True)
+            await owner.admin.tokens.create("owner", ["admin:/"], replace=True)
+            await owner.admin.tokens.create("app", [grant], token=token, replace=True)
             await attack(thief)
 
     async def remains() -> tuple[object, ...]:
         async with AsyncClient(url, token=root) as owner:
             files = [one.path async for one in owner.list("/", recursive=True)]
-            tokens = {one.name for one in await owner.token_list()} - {"owner", "dev"}
-            added = [*await owner.shares(), *await owner.lifecycle_list(), *await owner.cluster_cors()]
-            added += await owner.binding_list()
-            return files, tokens, added, (await owner.cluster_settings()).snapshot_locked
+            tokens = {one.name for one in await owner.admin.tokens.list()} - {"owner", "dev"}
+            added = [*await owner.shares.list(), *await owner.admin.lifecycle.list(), *await owner.admin.cluster.cors()]
+            added += await owner.admin.bindings.list()
+            return files, tokens, added, (await owner.admin.cluster.settings()).snapshot_locked
 
     def roll_back_and_verify() -> None:
         reader.run(between("## Find the last", "Stop the example cluster"), NAME)

@@ -196,7 +196,7 @@ MOUNT_FEATURES = {
     ],
     "ID-mapped mounts": ["test_id_mapping.py::test_the_store_has_the_ids_that_the_container_sees"],
 }
-"""The tests in tests/mount that verify each row of the POSIX compatibility table."""
+"""The tests in tests/interfaces/mount that verify each row of the POSIX compatibility table."""
 
 
 def test_each_posix_feature_of_the_mount_has_its_tests() -> None:
@@ -204,4 +204,6 @@ def test_each_posix_feature_of_the_mount_has_its_tests() -> None:
     section = text.split("## POSIX compatibility\n")[1].split("\n#")[0]
     _header, _rule, *features = re.findall(r"^\| (.+?) \|", section, flags=re.MULTILINE)
     assert features == list(MOUNT_FEATURES)
-    assert [test for test in chain(*MOUNT_FEATURES.values()) if not _test_exists(f"`tests/mount/{test}`")] == []
+    assert [
+        test for test in chain(*MOUNT_FEATURES.values()) if not _test_exists(f"`tests/interfaces/mount/{test}`")
+    ] == []

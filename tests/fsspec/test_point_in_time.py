@@ -21,7 +21,7 @@ from raftfs.fsspec import RaftfsFileSystem
 def past(request: pytest.FixtureRequest, fs: RaftfsFileSystem, folder: str) -> Iterator[dict[str, Any]]:
     """Options that select an earlier state, in which the test directory had ``a`` and ``sub/b``."""
     fs.pipe({f"{folder}/a": b"old", f"{folder}/sub/b": b"deleted"})
-    snapshot = sync(fs.loop, fs.client.snapshot_create, "before")
+    snapshot = sync(fs.loop, fs.client.snapshots.create, "before")
     time.sleep(0.05)
     then = datetime.now().astimezone()
     time.sleep(0.05)
@@ -29,7 +29,7 @@ def past(request: pytest.FixtureRequest, fs: RaftfsFileSystem, folder: str) -> I
     fs.rm(f"{folder}/sub", recursive=True)
     at = {"snapshot": "before", "datetime": then, "text": then.isoformat()}
     yield {"at": at[request.param]} if request.param in at else {"revision": snapshot.revision}
-    sync(fs.loop, fs.client.snapshot_delete, "before")
+    sync(fs.loop, fs.client.snapshots.delete, "before")
 
 
 @pytest.mark.sample(2)
@@ -90,10 +90,10 @@ def test_reused_snapshot_name_affects_only_new_filesystems(
     views = []
     for content in (b"one", b"two"):
         fs.pipe_file(f"{folder}/a", content)
-        sync(fs.loop, fs.client.snapshot_create, "nightly")
+        sync(fs.loop, fs.client.snapshots.create, "nightly")
         views.append(fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at="nightly"))
         assert views[-1].cat(f"{folder}/a") == content
-        sync(fs.loop, fs.client.snapshot_delete, "nightly")
+        sync(fs.loop, fs.client.snapshots.delete, "nightly")
     assert pickle.loads(pickle.dumps(views[0])).cat(f"{folder}/a") == b"one"
 
 
@@ -102,13 +102,13 @@ def test_snapshot_named_like_a_duration_of_months_or_fractions_takes_precedence(
 ) -> None:
     name = "0.001s"
     fs.pipe_file(f"{folder}/a", b"old")
-    sync(fs.loop, fs.client.snapshot_create, name)
+    sync(fs.loop, fs.client.snapshots.create, name)
     fs.pipe_file(f"{folder}/a", b"new")
     time.sleep(0.05)
     assert fs.cat_file(f"{folder}/a", at=name) == b"old"
     assert fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name).cat(f"{folder}/a") == b"old"
 
-    sync(fs.loop, fs.client.snapshot_delete, name)
+    sync(fs.loop, fs.client.snapshots.delete, name)
     view = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name)
     fs.pipe_file(f"{folder}/a", b"later")
     time.sleep(0.05)

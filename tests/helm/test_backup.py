@@ -14,7 +14,7 @@ import yaml
 
 from raftfs.common import encryption
 from raftfs.copying import backup
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
 
 __all__ = ["clusters"]
@@ -111,7 +111,7 @@ async def test_job_prunes_only_after_it_has_verified(tmp_path: Path, clusters: C
     environment = os.environ | {
         "DIRECTORY": str(directory),
         "RAFTFS_ENDPOINTS": admin.options.endpoints[0],
-        "RAFTFS_TOKEN": await admin.token_create("backup", ["reader:/"]),
+        "RAFTFS_TOKEN": await admin.admin.tokens.create("backup", ["reader:/"]),
     }
 
     async def run_job() -> int:

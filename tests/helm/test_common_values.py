@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import shutil
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +13,12 @@ import yaml
 
 from raftfs.common.net import certificates
 from raftfs_cli.kubernetes.secrets import build_secrets
+from tests.helm.workloads import BACKUP_CONFIG, pod_templates
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
 
-BACKUP_CONFIG = {"backup_recipients": ["age1example"]}
 _DIGEST = "sha256:" + "0" * 64
 _ZONES = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}
 _AVOID_DATABASES = {"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "database"}}}
@@ -52,15 +51,6 @@ _CUSTOM: dict[str, Any] = _ALL_PARTS | {
 @pytest.fixture(scope="module")
 def custom() -> Objects:
     return render(**_CUSTOM)
-
-
-def pod_templates(objects: Objects) -> Iterator[tuple[str, Any]]:
-    for (_, name), one in objects.items():
-        spec = one.get("spec", {})
-        if "jobTemplate" in spec:
-            spec = spec["jobTemplate"]["spec"]
-        if "template" in spec:
-            yield name, spec["template"]
 
 
 def test_every_object_has_the_name_and_the_common_metadata(custom: Objects) -> None:

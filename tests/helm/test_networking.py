@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.helm.test_common_values import BACKUP_CONFIG, pod_templates
+from tests.helm.workloads import BACKUP_CONFIG, pod_templates
 from tests.support.helm import REQUIRED, Objects, helm, render
 
 pytestmark = pytest.mark.cluster

@@ -43,7 +43,7 @@ YEAR_2200_MS = 7_258_118_400_000
 
 
 def write_files(fs: Client) -> None:
-    fs.cluster_configure({"history_age_s": CENTURY_S, "history_versions": 50})  # the data must not age
+    fs.admin.cluster.set_settings({"history_age_s": CENTURY_S, "history_versions": 50})  # the data must not age
     for name in ("empty", "inline", "packed", "chunk", "chunks", "\u00e9 %"):
         fs.write(f"/files/{name}", CONTENTS[f"/files/{name}"], parents=True, metadata={"name": name})
     fs.write("/files/appended", pattern("appended", 50_000))
@@ -53,7 +53,7 @@ def write_files(fs: Client) -> None:
     fs.copy("/files/chunks", "/files/copy")
     fs.mkdir("/files/directory")
     fs.write("/history/draft", b"first", parents=True, content_type="text/plain")
-    fs.snapshot_create("first")
+    fs.snapshots.create("first")
     fs.rename("/history/draft", "/history/file")
     fs.write("/history/file", b"second")
     fs.write("/history/file", b"third")
@@ -63,34 +63,34 @@ def write_files(fs: Client) -> None:
 
 def configure(fs: Client) -> None:
     fs.mkdir("/locked")
-    fs.set_object_lock_config("/locked", "governance", years=100)
+    fs.admin.retention.enable("/locked", "governance", years=100)
     for name in ("default", "compliance", "held"):
         fs.write(f"/locked/{name}", CONTENTS[f"/locked/{name}"])
-    fs.set_retention("/locked/compliance", "compliance", YEAR_2200_MS, bypass_governance=True)
-    fs.set_legal_hold("/locked/held", on=True)
+    fs.admin.retention.set("/locked/compliance", "compliance", YEAR_2200_MS, bypass_governance=True)
+    fs.admin.retention.hold("/locked/held", on=True)
     rules = [
         LifecycleRule(id="temporary", prefix="tmp/", expire_s=1),
         LifecycleRule(id="versions", tags={"a": "1"}, noncurrent_s=86_400, noncurrent_keep=3),
     ]
-    fs.set_lifecycle("/history", rules)
-    fs.set_quota("/files", files_max=100, bytes_max=10**9)
-    fs.share("/files/inline", public=True)
-    fs.set_cluster_cors(["https://example.org"])
-    fs.binding_set("staff", "company", "groups", "staff", ["writer:/history"])
+    fs.admin.lifecycle.set("/history", rules)
+    fs.admin.quotas.set("/files", files_max=100, bytes_max=10**9)
+    fs.shares.create("/files/inline", public=True)
+    fs.admin.cluster.set_cors(["https://example.org"])
+    fs.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/history"])
 
 
 def write_versions(fs: Client) -> None:
     fs.mkdir("/versioned")
     fs.write("/versioned/file", b"version 0")  # has the ID "null"
-    fs.set_bucket("versioned", versioning="Enabled", tags={"team": "a"})
+    fs.buckets.set("versioned", versioning="Enabled", tags={"team": "a"})
     first = fs.write("/versioned/file", b"version 1")
     fs.write("/versioned/file", pattern("version 2", 40_000))
     fs.write("/versioned/file", FORMAT_6_CONTENTS["/versioned/file"])
-    fs.tag_version("/versioned/file", first.version_id, {"kind": "old"})
+    fs.history.tag("/versioned/file", first.version_id, {"kind": "old"})
     fs.write("/versioned/public", FORMAT_6_CONTENTS["/versioned/public"], public=True)
     fs.write("/versioned/deleted", b"deleted")
     fs.remove("/versioned/deleted")
-    fs.set_history_policy("/files", HistoryPolicy(versions=3))
+    fs.admin.history_policies.set("/files", HistoryPolicy(versions=3))
 
 
 def policy(action: str, resource: str, **more: str) -> str:
@@ -99,14 +99,14 @@ def policy(action: str, resource: str, **more: str) -> str:
 
 
 def create_credentials(cluster: LocalCluster, fs: Client) -> None:
-    fs.policy_set("read-versioned", policy("s3:GetObject", "versioned/*"))
-    fs.user_set("user", secret=USER_SECRET, policies=["read-versioned"])
-    fs.service_account_create("account", ACCOUNT_SECRET, parent="user", label="a label")
-    fs.cluster_configure({"allow_anonymous_writes": 1})
-    fs.set_bucket_policy("versioned", policy("s3:PutObject", "versioned/inbox/*", Principal="*"))
-    fs.binding_set("two", "company", grants=["get,list:/files"], conditions=["groups=ops", "sub=u1"])
-    with raftfs.connect(cluster.url, token=fs.token_create("issuer", ["admin:/files"], issuer=True)) as issuer:
-        issuer.token_create("issued", ["get,put:/files"])
+    fs.admin.policies.set("read-versioned", policy("s3:GetObject", "versioned/*"))
+    fs.admin.users.set("user", secret=USER_SECRET, policies=["read-versioned"])
+    fs.admin.service_accounts.create("account", ACCOUNT_SECRET, parent="user", label="a label")
+    fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
+    fs.buckets.set_policy("versioned", policy("s3:PutObject", "versioned/inbox/*", Principal="*"))
+    fs.admin.bindings.create("two", "company", grants=["get,list:/files"], conditions=["groups=ops", "sub=u1"])
+    with raftfs.connect(cluster.url, token=fs.admin.tokens.create("issuer", ["admin:/files"], issuer=True)) as issuer:
+        issuer.admin.tokens.create("issued", ["get,put:/files"])
 
 
 def create_policy_rules(fs: Client) -> None:
@@ -114,8 +114,8 @@ def create_policy_rules(fs: Client) -> None:
     deny = {"Effect": "Deny", "Action": ["s3:PutObject"], "Resource": ["arn:aws:s3:::*"]}
     own = {"Effect": "Allow", "Action": ["s3:PutObject"], "Resource": ["arn:aws:s3:::files/${aws:username}/*"]}
     for name, statements in (("own-directory", [allow, own]), ("no-writes", [deny])):
-        fs.policy_set(name, json.dumps({"Version": "2012-10-17", "Statement": statements}))
-    fs.user_set(DENIED_USER, secret=USER_SECRET, policies=["own-directory", "no-writes"])
+        fs.admin.policies.set(name, json.dumps({"Version": "2012-10-17", "Statement": statements}))
+    fs.admin.users.set(DENIED_USER, secret=USER_SECRET, policies=["own-directory", "no-writes"])
 
 
 async def back_up(cluster: LocalCluster, folder: Path) -> None:
@@ -139,14 +139,14 @@ def main() -> None:
         folder = Path(name)
         cluster = LocalCluster(1, folder / "cluster", providers=[issuer.provider()], cluster_id=CLUSTER_ID)
         with cluster, cluster.client() as fs:
-            wait_until("the current format", lambda: fs.cluster_status().format == FORMAT_VERSION)
+            wait_until("the current format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
             write_files(fs)
             configure(fs)
             write_versions(fs)
             create_credentials(cluster, fs)
             create_policy_rules(fs)
-            token = fs.token_create("reader", ["reader:/files"], s3=True)
-            with raftfs.connect(cluster.url, token=fs.sign_in_with_jwt(issuer.jwt()).secret) as person:
+            token = fs.admin.tokens.create("reader", ["reader:/files"], s3=True)
+            with raftfs.connect(cluster.url, token=fs.auth.login_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", CONTENTS["/history/signed"])
             facts = {"token": token, "tree": describe_tree(fs), "configuration": describe_configuration(fs)}
             facts["format_6"] = describe_format_6(fs)

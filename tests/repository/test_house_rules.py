@@ -135,7 +135,8 @@ def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
                 yield f"{source.name}:{node.lineno}: {node.target.id} names no unit"
 
 
-RENAMED_METHODS = "|".join(new_names())
+NEW_NAMES = new_names()
+RENAMED_METHODS = "|".join(NEW_NAMES)
 EARLIER_NAME = re.compile(
     rf"(?:client|(?<!self\.)store|\bfs|\bClient|source|target|cluster|node)\.({RENAMED_METHODS})\("  # a call
     rf"|`(?:Async)?Client\.(?=\w+_)({RENAMED_METHODS})`"  # a reference to the method
@@ -144,13 +145,70 @@ WITHOUT_CLIENTS = ("raftfs/server/", "raftfs/fault_injection/simulation/", "raft
 
 
 def clients_are_called_by_new_names(source: SourceFile) -> Iterator[str]:
-    """The earlier names of client methods exist only for released programs, and for the tests."""
+    """The earlier names of client methods exist only for released programs. The next rule covers the tests."""
     if source.name.startswith((*WITHOUT_CLIENTS, "docs/reference/python.md")):
         return
     for found in EARLIER_NAME.finditer(source.text):
         name = found[1] or found[2]
         line = source.text.count("\n", 0, found.start()) + 1
-        yield f"{source.name}:{line}: {name} is now {new_names()[name]}"
+        yield f"{source.name}:{line}: {name} is now {NEW_NAMES[name]}"
+
+
+TESTS_WITH_EARLIER_NAMES = (
+    "tests/compatibility/",
+    "tests/client/test_namespaces.py",
+    "tests/system/interfaces/",  # test_known_bugs.py runs this checker with the library of 0.2.0
+    "tests/server/state/reference_model/",  # these methods are the model's own
+)
+AMBIGUOUS_NAMES = {
+    "bucket_policy", "create_bucket", "delete_bucket", "find_version", "history_policy", "locked_versions",
+    "policy_list", "policy_set", "revision_at", "set_bucket_policy", "set_object_lock_config", "set_public",
+    "set_quota", "user_list",
+}  # fmt: skip
+"""Other objects have these methods too, such as S3 clients and transactions. The same goes for single words."""
+
+
+def new_names_are_used_in_tests(source: SourceFile) -> Iterator[str]:
+    """Tests call what users call. A subclass can override only the earlier name, so ``super()`` may use it."""
+    if not source.is_in("tests") or source.name.startswith(TESTS_WITH_EARLIER_NAMES):
+        return
+    for node in source.nodes:
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in NEW_NAMES:
+            name = node.func.attr
+            receiver = ast.unparse(node.func.value).rpartition(".")[2]
+            is_ambiguous = "_" not in name or name in AMBIGUOUS_NAMES
+            if receiver == "fs" or not (is_ambiguous or receiver == "super()"):
+                yield f"{source.name}:{node.lineno}: {name} is now {NEW_NAMES[name]}"
+
+
+def no_test_module_is_imported(source: SourceFile) -> Iterator[str]:
+    """Changing or deleting a test must not break the tests in other files."""
+    for node in source.nodes if source.is_in("tests", "bench") else ():
+        if any(module.startswith("tests.") and ".test_" in module for module in _imported_modules(node)):
+            yield f"{source.name}:{_line(node)}: imports a test module; move the shared code to a support module"
+
+
+TESTS_WITHOUT_A_PACKAGE = (
+    "deploy/",
+    "docs/",
+    "helm/",
+    "interfaces/mount/model_checking/",
+    "kubernetes/",
+    "repository/",
+    "system/",
+    "windows/",
+)
+
+
+def directories_of_tests_mirror_the_packages(source: SourceFile) -> Iterator[str]:
+    """The directory of a test module is named after a package or a module (docs/design/testing.md)."""
+    path = source.name.removeprefix("tests/")
+    directory, _, file = path.rpartition("/")
+    if not source.is_in("tests") or not file.startswith("test_") or path.startswith(TESTS_WITHOUT_A_PACKAGE):
+        return
+    subject = directory if path.startswith("cli/") else f"raftfs/{directory}"
+    if not (ROOT / subject / "__init__.py").exists() and not (ROOT / f"{subject}.py").exists():
+        yield f"{source.name}: there is no {subject}; move the test to the directory of its package"
 
 
 STATE_MACHINE = "raftfs/server/state/"
@@ -293,6 +351,9 @@ RULES: tuple[Rule, ...] = (
     packages_have_a_docstring,
     limits_name_their_unit,
     clients_are_called_by_new_names,
+    new_names_are_used_in_tests,
+    no_test_module_is_imported,
+    directories_of_tests_mirror_the_packages,
     old_servers_are_handled_in_legacy_modules,
     state_limits_come_from_the_format,
 )
@@ -359,6 +420,11 @@ def _handler(errors: str, body: str) -> str:
 
 
 VIOLATIONS = [
+    (new_names_are_used_in_tests, "tests/x.py", "root.token_list()\n"),
+    (new_names_are_used_in_tests, "tests/x.py", "endpoint.fs.create_bucket('a')\n"),
+    (no_test_module_is_imported, "tests/x.py", "from tests.client.test_calls import write\n"),
+    (no_test_module_is_imported, "tests/x.py", "from tests.client import test_calls\n"),
+    (directories_of_tests_mirror_the_packages, "tests/s3/test_x.py", ""),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("errors.NoSuchRoute", "send_otherwise()")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", "with suppress(UpgradeUnfinished):\n    send()\n"),
     (old_servers_are_handled_in_legacy_modules, "cli/legacy.py", '"""For old nodes."""\n'),
@@ -409,6 +475,9 @@ VIOLATIONS = [
 ]
 
 VALID_EXAMPLES = [
+    (new_names_are_used_in_tests, "tests/x.py", "root.admin.tokens.list()\ns3.create_bucket(Bucket='a')\n"),
+    (no_test_module_is_imported, "tests/x.py", "from aiohttp.test_utils import RawTestServer\n"),
+    (directories_of_tests_mirror_the_packages, "tests/interfaces/s3/test_x.py", ""),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "legacy.send()")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("NoSuchRoute", "raise UpgradeUnfinished('x')")),
     (old_servers_are_handled_in_legacy_modules, "cli/x.py", _handler("(Forbidden, NoSuchRoute)", "pass")),

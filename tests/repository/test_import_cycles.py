@@ -1,17 +1,20 @@
 """Neither modules nor packages import each other in a cycle.
 
-Unlike the contracts in pyproject.toml, this counts imports under ``TYPE_CHECKING``. To remove a cycle, move the shared
-type down, or describe what the lower module needs with a small protocol.
+Unlike the contracts in pyproject.toml, this counts imports under ``TYPE_CHECKING`` and in stubs. To remove a cycle,
+move the shared type down, or describe what the lower module needs with a small protocol.
 """
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from graphlib import CycleError, TopologicalSorter
 
 import grimp
 import pytest
+
+from tests.support.repository import ROOT
 
 EXCEPTIONS = {
     # An alias for users, which is imported on first use.
@@ -37,6 +40,13 @@ def find_cycle(imports: Iterable[tuple[str, str]]) -> list[str]:
     return []
 
 
+def imports_of_stubs(modules: set[str]) -> Iterator[tuple[str, str]]:
+    for stub in (ROOT / "raftfs").rglob("*.pyi"):
+        importer = ".".join(stub.relative_to(ROOT).with_suffix("").parts)
+        for source, name in re.findall(r"^from (raftfs\S*) import (\S+)", stub.read_text(), re.MULTILINE):
+            yield importer, f"{source}.{name}" if f"{source}.{name}" in modules else source
+
+
 def test_source_has_no_import_cycles() -> None:
     graph = grimp.build_graph("raftfs", "raftfs_cli", cache_dir=None)
     imports = {
@@ -44,6 +54,7 @@ def test_source_has_no_import_cycles() -> None:
         for module in graph.modules - {"raftfs"}  # it imports its exports on first use
         for imported in graph.find_modules_directly_imported_by(module)
     }
+    imports.update(imports_of_stubs(graph.modules))
     assert not EXCEPTIONS - imports, "remove the exceptions that are no longer needed"
     assert find_cycle(imports - EXCEPTIONS) == []
 

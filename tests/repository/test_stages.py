@@ -25,8 +25,8 @@ def test_every_entry_names_a_test_once() -> None:
 @pytest.mark.parametrize(
     ("node_id", "stage"),
     [
-        ("tests/s3/operations/test_objects.py::test_new", "quick"),
-        ("tests/s3/operations/test_new.py::test_new", "integration"),
+        ("tests/interfaces/s3/operations/test_objects.py::test_new", "quick"),
+        ("tests/interfaces/s3/operations/test_new.py::test_new", "integration"),
         ("tests/new/test_new.py::test_new", "quick"),
     ],
 )

@@ -26,7 +26,7 @@ async def test_restore_keeps_a_modified_file_whose_old_name_was_pruned(tmp_path:
         times=RaftTimes(20, 100, 200),
     )
     async with Node(config) as node, AsyncClient(node.url) as fs:
-        while (await fs.cluster_status()).format != FORMAT_VERSION:  # noqa: ASYNC110
+        while (await fs.admin.cluster.status()).format != FORMAT_VERSION:  # noqa: ASYNC110
             await asyncio.sleep(0.05)
         await fs.write("/log", b"old")
         await fs.write("/a", b"old")
@@ -41,7 +41,7 @@ async def test_restore_keeps_a_modified_file_whose_old_name_was_pruned(tmp_path:
         later_ms = int(time.time() + limits.HISTORY_READ_S + 10) * 1000
         await node.service.context.consensus.propose(encode(Envelope(Prune(), later_ms)), timeout_s=30)
 
-        done = await fs.restore("/", revision=revision)
+        done = await fs.snapshots.restore("/", revision=revision)
         assert done.removed == ["/added-1", "/added-2"]
         assert done.failed.keys() == {"/log", "/log.1"}
         assert await fs.read("/log.1") == b"old and more"

@@ -6,14 +6,20 @@ import ast
 import re
 import shlex
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
+
+from tests.support import command_parser
 
 PLACEHOLDER = "VALUE"
 """Stands for what a shell, a template or an f-string would insert."""
 
 _CODE_BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.MULTILINE | re.DOTALL)
 _INLINE = re.compile(r"`(?:sudo |[A-Z_]+=\S+ )*raftfs\s([^`]+)`")
+_UNQUOTED = re.compile(r"(?:: |\(|\b(?:[Rr]un|[Uu]se|after) )(raftfs [a-z][^`;,.()\n]*)")  # as in "run: raftfs doctor"
+_OPTION = re.compile(r"(?<![\w-])--[a-z][a-z0-9]*(?:-[a-z0-9]+)*(?![\w-])")
+_OTHER_PROGRAM = re.compile(r"(?:^|`)(?:git|helm|kubectl|mc|pip|rclone|rsync) [^`]*")
 _SCRIPT_LANGUAGES = ("", "sh", "bash", "shell", "ini", "yaml")
 _SUBSTITUTION = re.compile(r"\$\(([^()]*)\)")
 _TEMPLATE_FIELD = re.compile(r"\{\{.*?\}\}|<[a-z-]+>")
@@ -55,18 +61,38 @@ def in_markdown(text: str) -> Iterator[Example]:
 
 def in_python(source: str) -> Iterator[Example]:
     """Yield the examples in the strings of a module, which include its help texts and error messages."""
-    if not re.search(r"`(sudo )?raftfs[\s\"]", source):  # parsing every module would be slow
+    if not re.search(r'raftfs[\s"](?!import )', source):  # parsing every module would be slow
         return
+    command_names = set(command_parser.program().commands)
+    for text in _strings(source):
+        yield from in_prose(text)
+        for line in _UNQUOTED.findall(text):
+            if line.split()[1] in command_names:  # otherwise it is prose, as in "run raftfs as that user"
+                yield from in_prose(f"`{line}`")
+
+
+def options_in_python(source: str) -> Iterator[str]:
+    """Yield the long options that the sentences in a module's strings name, with or without their command."""
+    if not re.search("--[a-z]", source):
+        return
+    for text in _strings(source):
+        if " " in text:  # a single word declares an option, or passes it to a program
+            yield from _OPTION.findall(_OTHER_PROGRAM.sub("", text))
+
+
+@cache
+def _strings(source: str) -> list[str]:
+    strings = []
     nodes: list[ast.AST] = [ast.parse(source)]
     for node in nodes:
         if isinstance(node, ast.JoinedStr):
             parts = [str(part.value) if isinstance(part, ast.Constant) else PLACEHOLDER for part in node.values]
-            text = re.sub(rf"(?<=[a-z]){PLACEHOLDER}", "", "".join(parts))  # as in f"dev down{options}"
-            yield from in_prose(text)
+            strings.append(re.sub(rf"(?<=[a-z]){PLACEHOLDER}", "", "".join(parts)))  # as in f"dev down{options}"
         elif isinstance(node, ast.Constant) and isinstance(node.value, str):
-            yield from in_prose(node.value)
+            strings.append(node.value)
         else:
             nodes.extend(ast.iter_child_nodes(node))
+    return strings
 
 
 def in_prose(text: str) -> Iterator[Example]:

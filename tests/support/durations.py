@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 
 import pytest
 
-_SPLIT_DIRECTORIES = ("server", "system")
+_SPLIT_DIRECTORIES = ("copying", "interfaces", "server", "system")
 """These are too large to be useful as one row, so each of their subdirectories gets its own."""
 
 

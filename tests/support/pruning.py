@@ -23,9 +23,9 @@ async def prune_old_versions(fs: AsyncClient, *files: str) -> None:
     for directory, name in map(paths.split, files):
         names_by_directory.setdefault(directory, []).append(name)
     for directory, names in names_by_directory.items():
-        await fs.set_lifecycle(directory, [LifecycleRule(id=name, prefix=name, noncurrent_s=1) for name in names])
+        await fs.admin.lifecycle.set(directory, [LifecycleRule(id=name, prefix=name, noncurrent_s=1) for name in names])
     for file in files:
-        while len((await fs.history(file)).versions) > 1:  # noqa: ASYNC110
+        while len((await fs.history.list(file)).versions) > 1:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
     for directory in names_by_directory:
-        await fs.set_lifecycle(directory, [])
+        await fs.admin.lifecycle.set(directory, [])

@@ -26,6 +26,7 @@ from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Code, CommitFile, Result, Stat
+from tests.support.empty_state import create_state_if_missing
 
 GRACE_S = 100.0
 STALE = ReadOptions(consistency="stale")
@@ -67,7 +68,7 @@ class FakeCluster:
         self.clock = ManualClock()
         self.network = FakeNetwork(self.names)
         for name in self.names:
-            (folder / name).mkdir(exist_ok=True)
+            create_state_if_missing(folder / name / "state.db", version)
         self.machines = {
             name: StateMachine(folder / name / "state.db", version=version, verify_reads=verify_reads)
             for name in self.names

@@ -32,19 +32,19 @@ def test_what_the_code_under_test_finds(raftfs_client):
     assert raftfs_client.read("/d/f") == b"x"
     with fsspec.open("raftfs:///d/f") as file:
         assert file.read() == b"x"
-    raftfs_client.token_create("left")
+    raftfs_client.admin.tokens.create("left")
 
 def test_that_breaks_everything(raftfs_cluster, raftfs_client):
-    assert (list(raftfs_client.list("/")), list(raftfs_client.token_list())) == ([], [])
+    assert (list(raftfs_client.list("/")), list(raftfs_client.admin.tokens.list())) == ([], [])
     raftfs_client.write("/left", b"behind")
-    raftfs_client.snapshot_create("left")
+    raftfs_client.snapshots.create("left")
     raftfs_cluster.kill("n1")
     raftfs_cluster.pause("frontend")
 
 def test_that_follows(raftfs_cluster, raftfs_client):
     assert list(raftfs_client.list("/")) == []
-    assert list(raftfs_client.snapshot_list()) == []
-    raftfs_client.create_bucket("needs-the-newest-format", object_lock=True)
+    assert list(raftfs_client.snapshots.list()) == []
+    raftfs_client.buckets.create("needs-the-newest-format", object_lock=True)
 
 processes = []
 

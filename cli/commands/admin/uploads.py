@@ -51,7 +51,7 @@ def abort(
 ) -> None:
     """Abort unfinished uploads, so that they cannot be resumed. No file is changed. Also works on full disks.
 
-    Their space is freed by garbage collection, after about 10 minutes.
+    Their space is freed by garbage collection, after about 12 minutes.
     """
     if not path:  # an unset shell variable must not select all uploads
         raise typer.BadParameter("the path must not be empty; for all uploads, use /")

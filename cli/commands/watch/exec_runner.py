@@ -105,7 +105,8 @@ class WatchCommandRunner:
 
     async def _retry_failed_job(self, retries: RetryQueue, failure: FailedJob) -> None:
         if code := await _run_shell_command(self._command, failure.job):
-            output.say(f"the command exited with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
+            delay_s = failure.backoff.delay_s
+            output.say(f"the command exited with code {code} for {failure.job}; next retry in {delay_s:g} s")
             retries.postpone_with_backoff(failure)
         else:
             retries.remove(failure)

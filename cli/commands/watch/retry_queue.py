@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +12,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk import fsync
 from raftfs.common.wording import describe_decode_error, plural
 from raftfs.errors import ConfigError, TooLarge
@@ -53,7 +54,7 @@ class FailedJob:
 
     job: ExecJob
     file: Path
-    backoff_s: float = limits.WATCH_RETRY_S_MIN
+    backoff: Backoff = field(default_factory=lambda: Backoff(limits.WATCH_RETRY_S_MIN, limits.WATCH_RETRY_S_MAX))
     due_s: float = 0.0
 
 
@@ -103,8 +104,7 @@ class RetryQueue:
         self.postpone_with_backoff(failure)
 
     def postpone_with_backoff(self, failure: FailedJob) -> None:
-        failure.due_s = time.monotonic() + failure.backoff_s
-        failure.backoff_s = min(2 * failure.backoff_s, limits.WATCH_RETRY_S_MAX)
+        failure.due_s = time.monotonic() + failure.backoff.advance()
 
     def remove(self, failure: FailedJob) -> None:
         failure.file.unlink(missing_ok=True)

@@ -8,7 +8,8 @@ from functools import cached_property, partial
 from typing import ClassVar, Self
 
 from raftfs.client.callbacks import wait_for_callbacks
-from raftfs.client.http.multiplexed_transport import LibraryTransport
+from raftfs.client.http.channel import Channel, Profile
+from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_response, read_response_as_model
 from raftfs.client.http.session_keeper import SessionKeeper
@@ -18,19 +19,22 @@ from raftfs.client.threads import CLIENT_THREADS
 from raftfs.common.protocol.headers import STORE_REVISIONS
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.compatibility.earlier_methods import earlier_name
-from raftfs.compatibility.earlier_names import EarlierAsyncNames
 
 
-class BaseClientMixin(Configured, EarlierAsyncNames):
+class BaseClientMixin(Configured):
     _slice_headers: ClassVar[Mapping[str, str]] = {STORE_REVISIONS: "true"}  # of requests that may contain slices
+    _channel_profile: ClassVar[Profile] = Profile()
 
     @cached_property
     def _transport(self) -> Transport:
-        return LibraryTransport(self.options, self._keeper)
+        return self._create_transport(self._channel_profile)
+
+    def _create_transport(self, profile: Profile) -> Transport:
+        return Transport(Channel(self.options, profile), self._caller_credentials)
 
     @cached_property
-    def _keeper(self) -> SessionKeeper | None:
-        return SessionKeeper(self.options) if self.options.token is None else None
+    def _caller_credentials(self) -> Credentials | SessionKeeper:
+        return SessionKeeper(self.options) if self.options.token is None else Credentials(self.options.token)
 
     async def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
@@ -42,10 +46,10 @@ class BaseClientMixin(Configured, EarlierAsyncNames):
     def _let_go(self) -> None:
         """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
         owns the connections has stopped."""
-        self._transport.close_from_finalizer()
+        self._transport.channel.run_from_finalizer(self._transport.aclose)
 
     async def __aenter__(self) -> Self:
-        self._transport.get_session()
+        self._transport.open()
         return self
 
     async def __aexit__(self, *exc: object) -> None:

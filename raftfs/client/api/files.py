@@ -48,12 +48,13 @@ from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.options import check_duration
 from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk.file_attributes import for_new_contents
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import IN_PLACE
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE, FramedWrite
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import (
     AlreadyExists,
@@ -275,7 +276,7 @@ class FileOperationsMixin(ListingMixin):
         patience_s = self.options.deadline_s if timeout is None else timeout
         check_duration("timeout", patience_s)
         ends_s = time.monotonic() + patience_s
-        delay_s = _CONFLICT_DELAY_S_MIN
+        backoff = Backoff(_CONFLICT_DELAY_S_MIN, _CONFLICT_DELAY_S_MAX)
         with self._update_queues.turn_at(normal) as turn:
             read_timeout = await _wait_for_turn(turn, normal, timeout)
             if timeout is None:  # a long queue is no failure, as long as it advances
@@ -284,8 +285,7 @@ class FileOperationsMixin(ListingMixin):
                 entry = await self._try_update(path, change, default, parents, lease, read_timeout, timeout)
                 if entry is not None:
                     return entry
-                await asyncio.sleep(min(random.uniform(0, delay_s), ends_s - time.monotonic()))
-                delay_s = min(2 * delay_s, _CONFLICT_DELAY_S_MAX)
+                await asyncio.sleep(min(random.uniform(0, backoff.advance()), ends_s - time.monotonic()))
                 remaining_s = ends_s - time.monotonic()
                 if remaining_s <= 0:
                     detail = f"other writers changed {normal} during every attempt for {patience_s:g} s"
@@ -673,6 +673,10 @@ class FileOperationsMixin(ListingMixin):
     ) -> AsyncWriter:
         """Like ``open`` with the mode "wb", "xb" or "ab"."""
         return await self._start_writing(path, kind, parents=parents, lease=lease)
+
+    if MYPY:
+        open_reader = _open_reader
+        open_writer = _open_writer
 
     async def _start_reading(self, path: StorePath, **options: Unpack[ReadOptions]) -> AsyncReader:
         timeout = options.get("timeout")

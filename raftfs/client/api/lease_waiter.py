@@ -74,7 +74,7 @@ class LeaseWaiter:
         """Pause after a failed request. Raise its error if the time is up, or if it is not that of an outage."""
         if isinstance(error, NotTrusted) or not isinstance(error, Unavailable | DeadlineExceeded | UnknownOutcome):
             raise error
-        if self._timeout_s == math.inf and not has_any_responded(self._transport.failover.members.urls):
+        if self._timeout_s == math.inf and not has_any_responded(self._transport.channel.failover.members.urls):
             raise error  # the endpoints are probably wrong
         is_last_pause = self.left_s <= limits.LEASE_ASK_S_MAX
         await asyncio.sleep(min(self.left_s, limits.LEASE_ASK_S_MAX))

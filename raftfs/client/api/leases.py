@@ -280,7 +280,9 @@ class AsyncLease(HeldLease):
         decided: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         try:
             while not self.lost and not decided.done():
-                is_busy = self._calls._transport.renewal_limiter.is_exhausted  # a second request would add to the delay
+                is_busy = self._calls._transport.limiter(
+                    "renewal"
+                ).is_exhausted  # a second request would add to the delay
                 if not is_busy or all(request.done() for request in requests):
                     requests.append(asyncio.create_task(self._request_renewal(decided)))
                 await asyncio.wait([decided], timeout=min(overdue_s, self._request_timeout_s()))

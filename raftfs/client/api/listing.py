@@ -24,7 +24,7 @@ from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
@@ -60,7 +60,8 @@ class ListingMixin(BaseClientMixin):
             return revision
         if revision is not None:
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
-        return await self.revision_at(at, timeout=timeout)  # by its earlier name: ``History`` depends on this class
+        # By its earlier name, because ``History`` depends on this class.
+        return StoreRevision(await self.revision_at(at, timeout=timeout))  # type: ignore[attr-defined]
 
     async def stat(
         self,
@@ -349,6 +350,10 @@ class ListingMixin(BaseClientMixin):
             yield [await to_thread(export_pages.decode_page, body, url)]
 
         return BatchIterator(pages())
+
+    if MYPY:
+        export_page = _export_page
+        export_pages = _export_pages
 
 
 async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:

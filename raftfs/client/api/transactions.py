@@ -33,7 +33,7 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol.headers import SPARES_SETTINGS
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
@@ -371,7 +371,7 @@ class TransactionMixin(ListingMixin):
         fails. The message starts with the zero-based index of that operation: ``do[3]: ...``. In both cases nothing is
         changed. Otherwise raises the same errors as ``write``.
         """
-        self._transport.get_session()  # a closed client fails before the block runs
+        self._transport.open()  # a closed client fails before the block runs
         asked = Transaction()
         try:
             yield asked
@@ -393,6 +393,9 @@ class TransactionMixin(ListingMixin):
         except BaseException:
             asked._has_ended = had_ended  # the caller may amend it and try again
             raise
+
+    if MYPY:
+        commit = _commit
 
     async def _send_transaction(
         self, asked: Transaction, lease: HeldLease | None, timeout: float | None

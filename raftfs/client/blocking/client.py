@@ -27,6 +27,7 @@ from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, Writable
 from raftfs.client.blocking.reader import RawReader, ReadableFile
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.callbacks import CallbackRelay
+from raftfs.client.earlier_names import EarlierBlockingNames
 from raftfs.client.finalizers import Finalizer
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
@@ -41,7 +42,6 @@ from raftfs.common.native_threads import (
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_methods import add_method, earlier_name
-from raftfs.compatibility.earlier_names import EarlierBlockingNames
 from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Bookmark, Entry
 
@@ -360,7 +360,7 @@ def _reset_after_fork() -> None:
         if client._runtime is not None:
             _inherited_runtimes.append(client._runtime)
             # These copies would hide from a server that the parent has closed a connection, or has died.
-            client._runtime.client._transport.close_sockets()
+            client._runtime.client._transport.channel.close_sockets()
             client._runtime = None
 
 

@@ -43,11 +43,11 @@ async def create_or_undo(
 
 
 def clean_up(transport: Transport, work: Awaitable[object]) -> asyncio.Task[None]:
-    """Run ``work`` with the caller's credentials in a task that outlives the caller. Its failure is ignored, so it is
+    """Run ``work`` with the caller's lease claim in a task that outlives the caller. Its failure is ignored, so it is
     only for things that also expire."""
 
     async def run() -> None:
         with suppress(RaftfsError, RuntimeError):  # RuntimeError: the client is closed
             await work
 
-    return transport.start_cleanup(run(), contextvars.copy_context())
+    return transport.channel.start_cleanup(run(), contextvars.copy_context())

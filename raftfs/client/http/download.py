@@ -26,6 +26,7 @@ from raftfs.client.http.transport import Transport
 from raftfs.client.local.modes import stored_mode
 from raftfs.client.options import check_duration
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk.file_attributes import MODE
 from raftfs.common.net.buffers import new_bytes_writer
 from raftfs.common.net.file_parts import LocalPart, SocketPart
@@ -166,7 +167,7 @@ class Download:
             self._limiter.last_activity_s = asyncio.get_running_loop().time()
 
     async def _acquire_connection_permit(self) -> None:
-        limiter = self._transport.download_limiter
+        limiter = self._transport.limiter("download")
         if limiter.is_exhausted:
             self._disconnect()  # the server would close a connection that is not being read
         now_s = asyncio.get_running_loop().time()
@@ -198,8 +199,8 @@ class Download:
         if failures > limits.CLIENT_RESUMES_WITHOUT_PROGRESS_MAX:
             raise Unavailable(f"the download was interrupted {failures} times without making progress: {reason}")
         if failures > 1:
-            delay_s = limits.CLIENT_RETRY_DELAY_S_MIN * 2.0**failures
-            await asyncio.sleep(min(delay_s, limits.CLIENT_RETRY_DELAY_S_MAX))
+            backoff = Backoff(limits.CLIENT_RETRY_DELAY_S_MIN, limits.CLIENT_RETRY_DELAY_S_MAX)
+            await asyncio.sleep(backoff.delay_at(failures))
 
     async def _request_remaining_bytes(self, position: int) -> NodeResponse:
         pinned = self.pinned

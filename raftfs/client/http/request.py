@@ -33,6 +33,7 @@ class Request:
     - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
     - ``is_held``: the server delays its response, so the caller has one of ``Transport.held_request_permits``.
     - ``is_probe``: a readiness probe, which must not wait for the connections of other requests.
+    - ``is_key_lookup``: a gateway reads an S3 secret. With many keys that is frequent, so it is routed like a file.
     - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
     - ``pending``: the first attempt, if it has already been sent.
     - ``on_retry``: called with the reason before each retry.
@@ -56,6 +57,7 @@ class Request:
     is_held: bool = False
     write: FramedWrite | None = None
     is_probe: bool = False
+    is_key_lookup: bool = False
 
     @property
     def filenames(self) -> tuple[str | None, str | None]:

@@ -7,11 +7,13 @@ from contextvars import ContextVar
 from typing import Final, NoReturn
 
 from raftfs import limits
-from raftfs.common.outgoing.retry_rule import AttemptClassification, RetryDecision, decide_retry
+from raftfs.common.backoff import Backoff
+from raftfs.common.outgoing.retry_rule import AttemptClassification, RetryDecision, classify_no_response, decide_retry
 from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
 
 _LAST_ATTEMPT_S_MIN: Final = 1.0
 
+NOT_SENT: Final = classify_no_response(connected=False, sent=False)
 UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default=None)
 """Set by a caller with its own timeout: a list that receives the latest reason a server gave for being unavailable."""
 
@@ -101,7 +103,7 @@ class RetryState:
         rounds, step = divmod(self._failure_streak, self._endpoint_count)
         if step:
             return 0.0
-        longest = min(limits.CLIENT_RETRY_DELAY_S_MAX, limits.CLIENT_RETRY_DELAY_S_MIN * 2.0 ** min(rounds - 1, 16))
+        longest = Backoff(limits.CLIENT_RETRY_DELAY_S_MIN, limits.CLIENT_RETRY_DELAY_S_MAX).delay_at(rounds - 1)
         delay_s = max(longest * self._rng.uniform(0.5, 1.0), self._retry_after_s)
         self._retry_after_s = 0.0
         return delay_s

@@ -9,26 +9,29 @@ import os
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVar
 
 from raftfs import limits
 from raftfs.client import stored_sessions
+from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import parse_model
+from raftfs.client.http.retry import NOT_SENT, AttemptFailure, CallDeadline
 from raftfs.client.options import Options
 from raftfs.common.net.tokens import digest_of, make_token, read_jwt
-from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.errors import DeadlineExceeded, Forbidden, NotFound, RaftfsError, Unauthorized, Unavailable, UnknownOutcome
 from raftfs.models import LeaderStatus, TokenEntry
 from raftfs.models.sign_in import SignInRequest
 from raftfs.models.validation import build_model
 
+T = TypeVar("T")
 SESSION_ENDED: Final = "your session has expired or was revoked: run `raftfs login`"
 
 Fetch: TypeAlias = Callable[[Request], Awaitable[bytes]]
 """Sends a request without the session, and returns the response body."""
 
 
-def uses_session(request: Request) -> bool:
+def _uses_session(request: Request) -> bool:
     """Return False for the requests of a sign-in, which must work although the session has expired."""
     is_sign_in = request.target == "/v1/session" and request.method == "POST"
     return not is_sign_in and not request.target.startswith("/v1/providers")
@@ -44,7 +47,7 @@ class SessionKeeper:
 
     def __init__(self, options: Options) -> None:
         self._options = options
-        self.token: str | None = None
+        self._credentials = Credentials()
         self._due_s = -math.inf  # the monotonic time at which to look for a new token
         self._signed_in_pid: int | None = None  # the process that exchanged the JWT
         self._lock = asyncio.Lock()
@@ -58,8 +61,45 @@ class SessionKeeper:
         return time.monotonic() >= self._due_s
 
     @property
-    def has_stored_session(self) -> bool:
-        return self._options.jwt is None and self.token is not None
+    def token(self) -> str | None:
+        return self._credentials.token
+
+    def current(self) -> Credentials:
+        return self._credentials
+
+    async def attempt_in_session(
+        self, request: Request, attempt: Callable[[Credentials], Awaitable[T]], fetch: Fetch, deadline: CallDeadline
+    ) -> T:
+        """Make an attempt with the session's token. If that is rejected, try once more with a new one."""
+        if not _uses_session(request):
+            return await attempt(Credentials())
+        loop = asyncio.get_running_loop()
+        if self.is_due:
+            await _sign_in_for(request, self.refresh(fetch, deadline.left_s(loop.time())))
+        token = self.token
+        was_sent = request.pending is not None and not request.pending.is_claimed  # maybe with an older token
+        try:
+            return await attempt(self._credentials)
+        except AttemptFailure as failure:
+            if not isinstance(failure.error, Unauthorized):
+                raise
+            replacing = self.replace(token, fetch, deadline.left_s(loop.time()))
+            if await _sign_in_for(request, replacing) or was_sent:
+                if request.body is not None and not request.body.can_replay:
+                    raise
+                return await attempt(self._credentials)
+            if self._options.jwt is not None or self.token is None:  # it is not a stored session
+                raise
+            if not request.mutation and self._options.cert is None:  # a certificate would be another identity
+                try:
+                    return await attempt(Credentials())  # the path may be public
+                except AttemptFailure as anonymous:
+                    # A share may hide an entry that the session could read, so NotFound proves nothing.
+                    if not isinstance(anonymous.error, Unauthorized | Forbidden | NotFound):
+                        raise
+            failure.error.detail = SESSION_ENDED
+            failure.error.is_session_ended = True
+            raise
 
     async def refresh(self, fetch: Fetch, timeout_s: float) -> None:
         """Get the first token, or renew one that is still valid. A failed renewal is not an error, and is repeated
@@ -97,7 +137,7 @@ class SessionKeeper:
         """Try to revoke a session that this process got for a JWT, so that those of short commands do not pile up."""
         if self._signed_in_pid == os.getpid():
             self._signed_in_pid, headers = None, {"Authorization": f"Bearer {self.token}"}
-            with suppress(RaftfsError):
+            with suppress(RaftfsError, RuntimeError):  # RuntimeError: a concurrent call has closed the client
                 await fetch(
                     Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=limits.SIGN_OUT_S_MAX)
                 )
@@ -109,7 +149,8 @@ class SessionKeeper:
         if found:  # the same URL may lead to another cluster by now, as with a forwarded port
             cluster = await fetch_cluster_identity(fetch, options, timeout_s)
             found = [one for one in found if one.cluster == cluster]
-        self.token, self._due_s = found[0].token if found else None, math.inf
+        self._credentials = Credentials(found[0].token if found else None)
+        self._due_s = math.inf
 
     async def _exchange_jwt(self, given: str, fetch: Fetch, timeout_s: float) -> None:
         token, sent_s = make_token(), time.monotonic()
@@ -122,4 +163,15 @@ class SessionKeeper:
             raise Unavailable(f"the sign-in with the JWT did not finish: {error.detail}") from None
         entry = parse_model(TokenEntry, response, self._options.endpoints[0])
         lifetime_s = math.inf if entry.expires_ms is None else (entry.expires_ms - entry.created_ms) / 1000
-        self.token, self._due_s, self._signed_in_pid = token, sent_s + lifetime_s / 2, os.getpid()
+        self._credentials = Credentials(token)
+        self._due_s = sent_s + lifetime_s / 2
+        self._signed_in_pid = os.getpid()
+
+
+async def _sign_in_for(request: Request, signing_in: Awaitable[T]) -> T:
+    """Await a call of the keeper. Its error is that of an attempt of ``request`` that was never sent."""
+    try:
+        return await signing_in
+    except RaftfsError as error:
+        error.outcome = "not_applied" if request.mutation else None
+        raise AttemptFailure(error, NOT_SENT._replace(retryable=False)) from None

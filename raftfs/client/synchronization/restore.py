@@ -98,7 +98,7 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
     if not dry_run and ((await Cluster(client).status()).format or 0) < Since.REVERT:
         raise errors.UpgradeUnfinished(
-            f"restoring in place requires data format {Since.REVERT}: upgrade all members, or use undelete",
+            f"a rollback requires data format {Since.REVERT}: upgrade all members, or use `raftfs history restore`",
             outcome="not_applied",
         )
     undo = None if dry_run else await _snapshot_for_undo(client)

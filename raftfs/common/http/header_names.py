@@ -30,7 +30,7 @@ IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
 PARENT_EMPTY: Final = "Raftfs-Parent-Empty"  # a hint for the S3 gateway, not part of the public API
 ACL_ONLY: Final = "Raftfs-Acl-Only"  # from the S3 gateway: only ACLs count; see ``has_public_acl``
-PROBE: Final = "Raftfs-Probe"  # likewise; see ``PublicAccessProbe``
+PROBE: Final = "Raftfs-Probe"  # likewise; see ``Credentials.is_probe``
 LIFECYCLE_VERSION: Final = "Raftfs-Lifecycle-Version"  # likewise; sent for a directory that has lifecycle rules
 S3_KEY_SCHEME: Final = "Raftfs-S3-Key"
 """The Authorization scheme with which an S3 gateway names a key, by its token's digest, to nodes without access

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ipaddress
+from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
 
+@lru_cache(256)  # clients check the URL of every request
 def in_the_clear(url: str) -> bool:
     """Return True if a request to ``url`` would cross a network without TLS."""
     return not url.startswith("https://") and not names_this_machine(urlsplit(url).hostname or "")

@@ -256,6 +256,11 @@ class MultiplexedConnection:
     def __repr__(self) -> str:
         return f"<MultiplexedConnection to {self.node}{', retired' if self._is_retired else ''}>"
 
+    @property
+    def is_full(self) -> bool:
+        """True if the node may stop reading from this connection until it has responded to a request."""
+        return len(self._callbacks) >= limits.FRAMED_REQUESTS_MAX
+
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes,
         on_reached: Callable[[], None] | None = None, deadline: ResponseDeadline | None = None, key: str = "",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import hmac
 import logging
@@ -15,6 +14,7 @@ import aiohttp
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk import text_files
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver
@@ -62,13 +62,12 @@ class Webhook:
         """Post a JSON event, retrying until it is accepted. ``id`` must be unique to the event. Each failure is
         reported to ``on_failure``, with ``what`` describing the event. The report omits the URL's path, which may be
         secret."""
-        backoff_s = limits.WEBHOOK_PAUSE_S_MIN
+        backoff = Backoff(limits.WEBHOOK_PAUSE_S_MIN, limits.WEBHOOK_PAUSE_S_MAX)
         while (
             reason := await self._post_once_or_failure_reason(id.replace(".", "_"), body)
         ) is not None:  # dots delimit the signed text
-            on_failure(f"could not deliver {what} to {self._url.host}: {reason}. Retrying in {backoff_s:g} s")
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, limits.WEBHOOK_PAUSE_S_MAX)
+            on_failure(f"could not deliver {what} to {self._url.host}: {reason}. Retrying in {backoff.delay_s:g} s")
+            await backoff.sleep()
 
     async def _post_once_or_failure_reason(self, name: str, body: bytes) -> str | None:
         now = str(int(time.time()))

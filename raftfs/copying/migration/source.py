@@ -18,6 +18,7 @@ from multidict import CIMultiDictProxy
 from yarl import URL
 
 from raftfs import errors, limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.net import tls
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeConnector, new_session, read_body
 from raftfs.interfaces.s3.auth.signature_v4 import sign_request
@@ -58,23 +59,6 @@ class SourceUnauthorized(errors.Unauthorized):
 class SourceResponse(NamedTuple):
     headers: CIMultiDictProxy[str]
     body: bytes
-
-
-class _Backoff:
-    """The delays between the attempts at one request."""
-
-    def __init__(self, attempts: int) -> None:
-        self._attempts_left = attempts
-        self._delay_s = limits.IMPORT_RETRY_DELAY_S_MIN
-
-    async def wait(self) -> bool:
-        """Return False at once if no attempt is left."""
-        self._attempts_left -= 1
-        if self._attempts_left <= 0:
-            return False
-        await asyncio.sleep(self._delay_s)
-        self._delay_s = min(2 * self._delay_s, limits.IMPORT_RETRY_DELAY_S_MAX)
-        return True
 
 
 class S3Source:
@@ -140,20 +124,21 @@ class S3Source:
         self, method: str, path: str, query: Mapping[str, str], headers: Mapping[str, str] | None = None
     ) -> SourceResponse:
         """Return a successful response. Raises SourceError, or Unauthorized or Unavailable if no request can work."""
-        backoff = _Backoff(self._attempts)
+        failures = 0
         while True:
             try:
                 async with await self._send(method, path, query, headers or {}) as response:
                     body = await read_body(response, limits.IMPORT_RESPONSE_BYTES_MAX, errors.BadAnswer)
                     return SourceResponse(response.headers, body)
             except (SourceError, *ATTEMPT_ERRORS) as error:
-                await self._wait_or_raise(error, backoff)
+                failures += 1
+                await self._wait_or_raise(error, failures)
 
     async def stream(
         self, path: str, query: Mapping[str, str], etag: str, size: int, offset: int = 0
     ) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of an object that has this ETag and size. After an interruption, continue where it was."""
-        backoff = _Backoff(self._attempts)
+        failures = 0
         while offset < size:
             headers = {"if-match": f'"{etag}"'}
             if offset:
@@ -167,12 +152,13 @@ class S3Source:
                         offset += len(piece)
                         if offset > size:
                             raise SourceError(412, "PreconditionFailed", "the size has changed")
-                        backoff = _Backoff(self._attempts)
+                        failures = 0
                         yield piece
                 if offset < size:
                     raise aiohttp.ClientPayloadError("the response ended early")
             except (SourceError, *ATTEMPT_ERRORS) as error:
-                await self._wait_or_raise(error, backoff)
+                failures += 1
+                await self._wait_or_raise(error, failures)
 
     async def _send(
         self, method: str, path: str, query: Mapping[str, str], headers: Mapping[str, str], *, finds_region: bool = True
@@ -206,14 +192,16 @@ class S3Source:
             message = f"the bucket is at another address; use the endpoint of its region ({expected})"
         raise SourceError(response.status, fields.get("Code", ""), message)
 
-    async def _wait_or_raise(self, error: BaseException, backoff: _Backoff) -> None:
+    async def _wait_or_raise(self, error: BaseException, failures: int) -> None:
         if isinstance(error, SourceError) and error.code in _CREDENTIAL_CODES:
             advice = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and this machine's clock"
             raise SourceUnauthorized(f"{self.url} rejects the credentials ({error}); {advice}") from None
         if isinstance(error, SourceError) and error.status not in _TRANSIENT_STATUSES:
             raise error
         # If the source has never responded, its address is more likely wrong than briefly down.
-        if self._has_responded and await backoff.wait():
+        if self._has_responded and failures < self._attempts:
+            backoff = Backoff(limits.IMPORT_RETRY_DELAY_S_MIN, limits.IMPORT_RETRY_DELAY_S_MAX)
+            await asyncio.sleep(backoff.delay_at(failures - 1))
             return
         # An object that the source cannot read must not prevent the import of the others.
         self._failures_in_a_row += 1

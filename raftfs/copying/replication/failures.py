@@ -16,6 +16,7 @@ from typing import Final
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.copying.replication.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated
 from raftfs.copying.replication.unreadable_chunks import unreadable_chunk_digests
 from raftfs.errors import InvalidPath
@@ -130,22 +131,24 @@ class SkippedFileRetrySchedule:
 
     def __init__(self, source: AsyncClient) -> None:
         self._source = source
-        self._due_s, self._backoff_s = 0.0, limits.SKIPPED_FILE_RETRY_S_MIN
+        self._due_s = 0.0
+        self._backoff = Backoff(limits.SKIPPED_FILE_RETRY_S_MIN, limits.SKIPPED_FILE_RETRY_S_MAX)
 
     def is_due(self, failed: Collection[object]) -> bool:
         if not failed:
             unreadable_chunk_digests(self._source).clear()
-            self._backoff_s = limits.SKIPPED_FILE_RETRY_S_MIN
+            self._backoff.reset()
             self.restart_backoff_timer()
         return time.monotonic() >= self._due_s
 
     def restart_backoff_timer(self) -> None:
         """Postpone the next retry, because all skipped files have just been tried."""
-        self._due_s = time.monotonic() + self._backoff_s
+        self._due_s = time.monotonic() + self._backoff.delay_s
 
     @contextmanager
     def timed_retry_attempt(self) -> Iterator[None]:
         start_s = time.monotonic()
         yield
-        self._backoff_s, ended_s = min(2 * self._backoff_s, limits.SKIPPED_FILE_RETRY_S_MAX), time.monotonic()
-        self._due_s = ended_s + max(self._backoff_s, _BACKOFF_DURATION_RATIO * (ended_s - start_s))
+        self._backoff.advance()
+        ended_s = time.monotonic()
+        self._due_s = ended_s + max(self._backoff.delay_s, _BACKOFF_DURATION_RATIO * (ended_s - start_s))

@@ -20,6 +20,7 @@ from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, Unkn
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, PeerStatus
 from raftfs.server.consensus.raft_state import RaftState
 from raftfs.server.consensus.transport.link_state import BulkTransferState
+from raftfs.server.service.caller import CallerScope
 from raftfs.server.service.context import Buffer, Clock, PeerRequestHandler
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Result
@@ -144,7 +145,8 @@ class FakeNetwork:
             if released is not None and not done:
                 await released.wait()
             self._require_reachable(source, peer)
-            response = await handler(source, memoryview(payload))
+            with CallerScope(None):  # no caller crosses a real network
+                response = await handler(source, memoryview(payload))
             self.processed[peer, kind] += 1
             if released is not None and done:
                 await released.wait()

@@ -18,6 +18,7 @@ from raftfs import limits
 from raftfs.client.api.leases import AsyncLease, HeldLease
 from raftfs.client.http.fencing import writes_fenced_by
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.errors import (
     DeadlineExceeded,
     Forbidden,
@@ -55,7 +56,7 @@ class _Wait(NamedTuple):
 
     version: str
     until_s: float
-    backoff_s: float = 0.0
+    failures: int = 0
 
 
 class ProvisionLoop:
@@ -127,9 +128,9 @@ class ProvisionLoop:
             self._waits[key] = _Wait(step.version, time.monotonic() + pause_s)
 
     async def _back_off(self, key: str, step: _Step, error: Exception) -> None:
-        last_s = self._waits[key].backoff_s if key in self._waits else 0.0
-        backoff_s = min(max(2 * last_s, limits.PROVISION_RETRY_S_MIN), limits.PROVISION_RETRY_S_MAX)
-        self._waits[key] = _Wait(step.version, time.monotonic() + backoff_s, backoff_s)
+        failures = self._waits[key].failures if key in self._waits else 0
+        backoff_s = Backoff(limits.PROVISION_RETRY_S_MIN, limits.PROVISION_RETRY_S_MAX).delay_at(failures)
+        self._waits[key] = _Wait(step.version, time.monotonic() + backoff_s, failures + 1)
         name = key if step.about is None else step.about["metadata"]["name"]
         is_bug = not isinstance(error, RaftfsError | KubernetesError)
         log.warning("%s failed, next attempt in %.0f s: %s", name, backoff_s, error, exc_info=error if is_bug else None)

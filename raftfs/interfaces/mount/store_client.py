@@ -17,8 +17,8 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager, copy_to_upload
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.body import BufferBody
+from raftfs.client.http.channel import Profile
 from raftfs.client.http.download import Download, open_download_with_entry
-from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_request import PendingRequest
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
@@ -156,14 +156,13 @@ class MountClient(AsyncClient):
     """True if the last lookup reported the ``ANCESTORS_REVISION``. Such a server needs no ``is_directory`` hint, and
     reports that revision only without one."""
 
-    @cached_property
-    def _transport(self) -> MultiplexedTransport:
-        # A program is blocked on each request, so latency matters most.
-        return MultiplexedTransport(self.options, self._keeper)
+    # A program is blocked on each request, so latency matters most.
+    _channel_profile = Profile(leader_reads=True, multiplexes="all", is_unattended=True)
 
     @cached_property
     def _download_transport(self) -> Transport:
-        return Transport(self.options, self._keeper)  # reads from a follower if the leader is busy or far away
+        """Reads from a follower if the leader is busy or far away."""
+        return self._create_transport(Profile(multiplexes="none", is_unattended=True))
 
     async def close(self) -> None:
         await self._download_transport.aclose()

@@ -26,6 +26,7 @@ from raftfs import limits
 from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
@@ -83,7 +84,7 @@ class _RejectedCreate(NamedTuple):
 
     error: RaftfsError
     retry_at_s: float
-    backoff_s: float
+    backoff: Backoff
     content_hash: int
     folder: Path | None
 
@@ -473,9 +474,9 @@ class Writeback:
         self._just_rejected.add(node)
         self._with_explicit_mtime -= {node.parent}  # by the time of a retry, other machines must see a change
         before = self._rejections.get(node)
-        backoff_s = _BACKOFF_S_MIN if before is None else min(2 * before.backoff_s, _BACKOFF_S_MAX)
+        backoff = Backoff(_BACKOFF_S_MIN, _BACKOFF_S_MAX) if before is None else before.backoff
         content_hash, directory = self._back_up_rejected_file(item, error)
-        self._rejections[node] = _RejectedCreate(error, now_s + backoff_s, backoff_s, content_hash, directory)
+        self._rejections[node] = _RejectedCreate(error, now_s + backoff.advance(), backoff, content_hash, directory)
         self._rejected_in = {one: at_s for one, at_s in self._rejected_in.items() if at_s > now_s - _BACKOFF_S_MIN}
         if node.parent is not None:
             self._rejected_in[node.parent] = now_s

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient, PublicAccessProbe
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.common import paths, permissions
 from raftfs.common.http import Response
 from raftfs.common.http.proxies import is_forwarded_from_https
@@ -64,9 +64,9 @@ class S3Call:
     """
 
     def __init__(
-        self, request: S3Request, store: GatewayClient, anonymous_store: AnonymousClient, signer: Signer, payload: str,
+        self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
         buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient, probe: PublicAccessProbe,
+        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient, probe: GatewayClient,
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
         self.anonymous_store, self.receivers, self.gateway_store = anonymous_store, receivers, gateway_store

@@ -115,7 +115,7 @@ class S3FastPath:
     def _authenticate(self, request: S3Request) -> Signer:
         """Raises S3Error if the signature is wrong, or if the key's secret is not cached."""
         claim = signature_v4.parse_signature(request, datetime.now(UTC))
-        return claim.verify(request, self._keys.cached_secret(claim.credential.access_key))
+        return claim.verify(request, self._keys.secret_for_fast_read(claim.credential.access_key))
 
 
 @dataclass(slots=True)

@@ -74,8 +74,7 @@ class S3Server(GatewayServer):
 
     async def verify_scraper(self, authorization: str) -> None:
         if self._scrapers is None:
-            self._scrapers = CallerAuthenticator(self._keys.gateway_store.options)
-            self._stack.push_async_callback(self._scrapers.close)
+            self._scrapers = CallerAuthenticator(self._keys.gateway_store.options, self._keys.gateway_store)
         await self._scrapers.verify(authorization)
 
 

@@ -46,7 +46,6 @@ class WebdavGateway:
     def __init__(self, auth: CallerAuthenticator, deadline_s: float, hosts: AllowedHosts | None = None) -> None:
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
         self._auth, self._space, self._hosts = auth, SpaceMeter(), hosts
-        self._locker = DavLockManager(auth.store, auth.own_client)
 
     async def respond(self, request: http.Request) -> Response:
         """Handle a request, converting errors into responses. Raises ConnectionError."""
@@ -75,21 +74,22 @@ class WebdavGateway:
         handler = _HANDLERS.get(request.method)
         if handler is None:
             raise DavError(405, f"method {request.method} is not allowed")
-        caller = await self._auth.authenticate(request.headers.get("Authorization", ""))
+        store, caller = await self._auth.authenticate(request.headers.get("Authorization", ""))
         request.claim_connection_share(caller)
         host = request.headers.get("Host", "")
         if (
             self._hosts is not None
             and not await self._hosts.is_host_allowed(host)
-            and not await self._auth.has_access_control()
+            and not await store.has_access_control()
         ):
             raise DavError(403, self._hosts.rejection_error(host).detail)
-        return await handler(DavRequest(request, self._auth.store, self._locker, caller, self._space))
+        locker = DavLockManager(store, self._auth.own_client)
+        return await handler(DavRequest(request, store, locker, caller, self._space))
 
     async def _log_denial(self, request: http.Request, status: int) -> None:
         if status == 403:
             try:
-                identity = await self._auth.store.auth.whoami()
+                identity = await self._auth.verify(request.headers.get("Authorization", ""))
             except (Unauthorized, TooManyRequests):  # the node has now logged this caller
                 return
             except RaftfsError:

@@ -183,7 +183,7 @@ def locked_error(condition: str, roots: Iterable[str]) -> DavError:
 
 
 class DavLockManager:
-    """Acquires, renews and releases locks on behalf of the current caller. ``own`` is a client with the gateway's own
+    """Acquires, renews and releases locks for the caller of ``store``. ``own`` is a client with the gateway's own
     token, if it has one. It reveals locks that the caller must respect but may not see."""
 
     def __init__(self, store: AsyncClient, own: AsyncClient | None) -> None:

@@ -34,7 +34,7 @@ class WebdavServer(GatewayServer):
 
     def create_app(self, stack: AsyncExitStack) -> WebdavGateway:
         stack.push_async_callback(self._auth.close)
-        self._auth.store.track_members()
+        self._auth.track_members()
         config = self._config
         given = [config.listen, *config.host_names, *self._auth.endpoints]
         hosts = None if config.tls is not None else AllowedHosts(given, "the --host-name option of `raftfs webdav run`")

@@ -32,7 +32,7 @@ from raftfs.server.api.files.writing import (
 from raftfs.server.api.protocol.conditions import parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response, entry_response_fields
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
@@ -114,7 +114,7 @@ class SlowPathApp(Protocol):
     def allows_anonymous(self, headers: Headers) -> bool: ...
 
     async def resume_on_slow_path(
-        self, request: Request, caller: Caller | None, pending: PreparedWrite | None = None
+        self, request: Request, caller: Caller, pending: PreparedWrite | None = None
     ) -> Response: ...
 
 
@@ -131,7 +131,7 @@ class NodeFastPath:
         return f"<NodeFastPath, {self._reads!r}>"
 
     def take(self, call: FastPathCall) -> Continuation | None:
-        request, auth, caller = call.request, self._app.authenticator, None
+        request, auth = call.request, self._app.authenticator
         if request.write and not self._service.cluster.is_leader:
             return None
         if auth is not None:
@@ -143,13 +143,10 @@ class NodeFastPath:
             return None
         resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
-            if caller is None:
+            if auth is not None:
+                auth.rate_limit_and_record_caller(request, caller)
+            with self._service.access.acting_as(caller):
                 pending = self._propose_put_or_delete(call, caller) if request.write else None
-            else:
-                if auth is not None:
-                    auth.rate_limit_and_record_caller(request, caller)
-                with self._service.access.acting_as(caller):
-                    pending = self._propose_put_or_delete(call, caller) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 resume = partial(return_or_raise, error)
@@ -161,7 +158,7 @@ class NodeFastPath:
         self._reads.add(call, caller)
         return resume
 
-    def _propose_put_or_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
+    def _propose_put_or_delete(self, call: FastPathCall, caller: Caller) -> PreparedWrite:
         """Propose the write to Raft. Return a function that awaits its response, in case the slow path takes over."""
         request = call.request
         assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"

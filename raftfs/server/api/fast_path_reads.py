@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -31,13 +31,13 @@ from raftfs.server.state.tables.namespace import ancestors_revision
 if TYPE_CHECKING:
     from raftfs.common.http import Request
     from raftfs.models import Consistency
-    from raftfs.server.service.authorization import Caller
+    from raftfs.server.service.caller import Caller
     from raftfs.server.service.files.reads import OpenFile
     from raftfs.server.service.service import Service
 
 _LOOKUPS_AT_ONCE: Final = 64  # before yielding to the event loop
 
-_QueuedRead = tuple[FastPathCall, "Caller | None"]
+_QueuedRead = tuple[FastPathCall, "Caller"]
 
 
 class FastPathReads:
@@ -52,7 +52,7 @@ class FastPathReads:
     def __repr__(self) -> str:
         return f"<FastPathReads, {sum(map(len, self._queued.values()))} waiting>"
 
-    def add(self, call: FastPathCall, caller: Caller | None) -> None:
+    def add(self, call: FastPathCall, caller: Caller) -> None:
         consistency: Consistency = "bounded" if call.request.query_contains("consistency=bounded") else "linearizable"
         if consistency not in self._queued:
             self._queued[consistency] = []
@@ -104,7 +104,7 @@ class FastPathReads:
             for call, caller in reads:
                 query = call.request.target.partition("?")[2]
                 revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
-                key = 0 if caller is None else caller.token, revision
+                key = caller.token, revision
                 try:
                     if (info := infos.get(key)) is None:
                         info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
@@ -124,9 +124,9 @@ class FastPathReads:
                     call.fall_back_to_slow_path(partial(return_or_raise, error))
         return chunk_reads
 
-    def _read_info(self, caller: Caller | None, options: ReadOptions, age_ms: int | None) -> ReadInfo:
+    def _read_info(self, caller: Caller, options: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
-        with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
+        with self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, options, age_ms)
 
     def _respond_to_mount_lookup(self, call: FastPathCall, info: ReadInfo) -> None:

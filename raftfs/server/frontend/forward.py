@@ -11,6 +11,7 @@ from typing import Final
 import aiohttp
 
 from raftfs import errors, limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.http.routes import ROUTES
 from raftfs.common.net.file_parts import SocketPart
@@ -69,7 +70,7 @@ class Forwarder:
         best: Response | None = None
         reason = "no node is known"
         silence_s = self.directory.adaptive_timeout.load_adjusted_timeout_s(limits.READ_TRY_S)
-        backoff_s = limits.RETRY_PAUSE_S_MIN
+        backoff = Backoff(limits.RETRY_PAUSE_S_MIN, limits.RETRY_PAUSE_S_MAX)
         while True:
             node = (
                 self.directory.pick_read_node(tried, prefer_leader=is_linearizable) if pending is None else pending.node
@@ -77,11 +78,11 @@ class Forwarder:
             if node is None:
                 if last is not None and last.headers.get(header_names.ERROR) not in ("unavailable", "not_leader"):
                     break
-                if request.remaining_s() <= backoff_s:
+                if request.remaining_s() <= backoff.delay_s:
                     break
-                await asyncio.sleep(backoff_s)
+                await backoff.sleep()
                 tried.clear()
-                silence_s, backoff_s = silence_s * 2, min(backoff_s * 2, limits.RETRY_PAUSE_S_MAX)
+                silence_s *= 2
                 continue
             tried.add(node)
             if (left_s := request.remaining_s()) <= 0:

@@ -18,12 +18,12 @@ import msgspec
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.common.net.resolver import RESOLVER
-from raftfs.common.outgoing.node_backoff import Backoff
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.errors import Unavailable
 from raftfs.server.frontend.upstream import Upstream

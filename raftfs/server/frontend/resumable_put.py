@@ -1,8 +1,6 @@
-"""Forwards a large PUT so that it survives a leader change.
+"""Forwards a large PUT so that it survives a leader change (see ``upload_spool``).
 
 The body is sent in parts as a named upload. Each response reports the durable offset, from which a new leader resumes.
-Only bytes that may not be durable yet are retained: in memory, or on disk if the client is slow. A fast client's parts
-are large because the disks are idle between them.
 """
 
 from __future__ import annotations
@@ -18,12 +16,11 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.common.http import Request, Response
-from raftfs.common.net.spool import Spool
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
+from raftfs.common.outgoing.upload_spool import UploadSpool, fast_part_bytes
 from raftfs.common.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.common.workers import Budget, Gauge
-from raftfs.errors import IncompleteBody
 from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import Upstream, forward_headers
 
@@ -46,10 +43,9 @@ class ResumablePut(NamedUpload):
         self.is_private = name is None
         """True if the client does not know the upload, and so cannot resume it."""
         self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
-        self._spool = Spool(is_long=True)  # the client's bytes from ``offset`` on
+        self._spool = UploadSpool()  # the client's bytes from ``offset`` on
         for piece in request.body.take_buffered_pieces():
             self._spool.append(piece)
-        self._read_lock = asyncio.Lock()
         self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
         self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
         self._part_bytes = 0  # this PUT's share of ``total_part_bytes``
@@ -129,41 +125,25 @@ class ResumablePut(NamedUpload):
         self._count_part_bytes(0)
         if self._spool.pace.is_slow:
             return limits.PART_BYTES_MIN
-        free = (_PARTS.limit - ResumablePut.total_part_bytes) // 2
-        self._count_part_bytes(max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free)))
+        self._count_part_bytes(fast_part_bytes(_PARTS.limit - ResumablePut.total_part_bytes))
         self._spool.stop_spilling()
         self._spool.on_spilled = lambda: self._count_part_bytes(0)
         return self._part_bytes
 
     async def _iter_part(self, end: int) -> AsyncIterator[bytes]:
         """Yield the bytes from ``offset`` to ``end``. Raises IncompleteBody if the client's body is cut off."""
-        at = self.offset
-        body = self._request.body
-        spool = self._spool
-        while at < end:
-            async with self._read_lock:  # an attempt that is being cancelled may still be reading
-                if at < self.offset:
-                    raise IncompleteBody(
-                        "cannot forward the upload: "
-                        "this attempt was abandoned, and a later attempt has already sent more data"
-                    )
-                if spool.is_stuck:  # rather than failing now, the upload fails only if the leader changes
-                    spool.discard_before(at)
-                if at < spool.end or body.is_complete:
-                    piece = await spool.read(at, at + limits.WRITE_SLICE_BYTES)
-                else:
-                    piece = await spool.receive(body.read_piece)
-            if not piece:
-                return
-            piece = piece[: end - at]
-            at += len(piece)
-            body.delivered_bytes += len(piece)
+        async for piece in self._spool.iter_part(self.offset, end, self._read_piece):
+            self._request.body.delivered_bytes += len(piece)
             yield piece
+
+    async def _read_piece(self) -> bytes:
+        body = self._request.body
+        return b"" if body.is_complete else await body.read_piece()
 
     def _discard_durable_bytes(self, response: aiohttp.ClientResponse) -> None:
         """Advance ``offset`` to the durable offset in a response, and free the bytes before it."""
         self.offset = max(self.offset, parse_upload_offset(response.headers))
-        self._spool.discard_before(self.offset)
+        self._spool.mark_durable(self.offset)
 
     def try_switch_to_legacy_upload(self, response: Response) -> bool:
         """If a leader on an older release rejected this part, switch to ``PUT /v1/uploads`` and return True."""

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final, NamedTuple
 
 from raftfs import errors, limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.routes import ROUTES
 from raftfs.common.net.tokens import make_key
@@ -106,7 +107,7 @@ class ForwardedWrite:
                     await self._resumable.abort_upload(self._directory.known_leader() or self._last_leader)
 
     async def _retry_loop(self) -> Response:
-        request, delay_s = self._request, limits.RETRY_PAUSE_S_MIN
+        backoff = Backoff(limits.RETRY_PAUSE_S_MIN, limits.RETRY_PAUSE_S_MAX, factor=_BACKOFF_FACTOR)
         while True:
             leader = None
             if self._local is not None and self._local.is_leader():
@@ -125,10 +126,9 @@ class ForwardedWrite:
             if leader is not None and leader not in self._tried:
                 self._tried.add(leader)
                 continue  # no backoff: the response may have named the new leader
-            if request.remaining_s() <= delay_s:
+            if self._request.remaining_s() <= backoff.delay_s:
                 raise self._final_error()
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * _BACKOFF_FACTOR, limits.RETRY_PAUSE_S_MAX)
+            await backoff.sleep()
             self._tried.clear()
 
     @property

@@ -2,7 +2,7 @@
 
 The HTTP layer handles each request inside ``AccessControl.acting_as``, which stores the caller in a context variable.
 Reads check permissions at the read barrier. Commands are looked up in ``command_permissions``. Work without a caller is
-the node's own and is unrestricted.
+an error; the node's own work runs as ``caller.NODE``.
 
 A token's validity, and its permissions if those can change, are checked against an up-to-date state
 (docs/design/security.md).
@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
-from contextvars import ContextVar
 from functools import partial
 from typing import Final, TypeVar
 
@@ -34,7 +33,7 @@ from raftfs.errors import (
     Unavailable,
 )
 from raftfs.server.service import public_shares, required_actions
-from raftfs.server.service.caller import Caller as Caller
+from raftfs.server.service.caller import Caller, CallerScope, current_caller
 from raftfs.server.service.command_permissions import (
     UPLOAD_PATH_LABEL,
     CommandAuthorizer,
@@ -62,62 +61,30 @@ from raftfs.server.state.locking.leases import list_leases
 T = TypeVar("T")
 _REVOKED: Final = "the token or certificate was revoked, or has expired"
 _TOKENS_CACHED_MAX: Final = 1024
-ALL_PERMISSIONS: Final = (Grant("admin", paths.ROOT),)
-
-
-_caller: ContextVar[Caller | None] = ContextVar("caller", default=None)
-
-
-class _CallerScope:
-    """Sets the current caller. It is on every request's path, and a class is cheaper than ``contextmanager``."""
-
-    __slots__ = ("_before", "_caller")
-
-    def __init__(self, caller: Caller) -> None:
-        self._caller = caller
-
-    def __enter__(self) -> None:
-        self._before = _caller.set(self._caller)
-
-    def __exit__(self, *_: object) -> None:
-        _caller.reset(self._before)
-
-
-def current_caller() -> Caller | None:
-    """Return the current task's caller; None for the node's own work, or if authentication is disabled."""
-    return _caller.get()
 
 
 def require_role(role: Need, path: str) -> None:
-    caller = _caller.get()
-    if caller is not None:
-        caller.require_role(role, path)
+    current_caller().require_role(role, path)
 
 
 def has_role(role: Need, path: str) -> bool:
-    caller = _caller.get()
-    return caller is None or caller.has_role(role, path)
+    return current_caller().has_role(role, path)
 
 
 def require_upload_access(path: str) -> None:
     """Raise Forbidden unless the current caller can use an upload to this path, which the message does not reveal."""
-    caller = _caller.get()
-    if caller is not None:
-        caller.require_role(required_actions.ABORT_UPLOAD, path, UPLOAD_PATH_LABEL)
+    current_caller().require_role(required_actions.ABORT_UPLOAD, path, UPLOAD_PATH_LABEL)
 
 
 def require_upload_lease_access(name: str) -> None:
     """Raise Forbidden unless the current caller can use the lease that fences an upload, which another client may have
     started. The message does not reveal the lease's name."""
-    caller = _caller.get()
-    if caller is not None:
-        caller.require_role("lock", name, "for the lease under which the upload was started")
+    current_caller().require_role("lock", name, "for the lease under which the upload was started")
 
 
 def is_share_visitor() -> bool:
     """Return True if the current caller has read access only through a share, which exposes no history."""
-    caller = _caller.get()
-    return caller is not None and caller.share is not None
+    return current_caller().share is not None
 
 
 def require_history_access() -> None:
@@ -150,9 +117,7 @@ def require_version_access(reader: Reader, found: Stat, needed: Need) -> None:
 def require_stat_access(path: str, *, is_past: bool) -> bool:
     """Raise Forbidden unless the current caller can look up the path. Return True if it can see only a directory there,
     because that leads to its grants or it may write into it."""
-    caller = _caller.get()
-    if caller is None:
-        return False
+    caller = current_caller()
     if caller.has_role(required_actions.STAT, path) or (is_past and caller.has_role(required_actions.PAST_STAT, path)):
         caller.record_path_for_audit(path)
         return False
@@ -164,22 +129,22 @@ def require_stat_access(path: str, *, is_past: bool) -> bool:
 
 def require_listing_access(path: str, prefix: str) -> None:
     """Raise Forbidden if the caller reads through a share that hides the directory's names with this prefix."""
-    caller = _caller.get()
-    if caller is not None and caller.share is not None and not public_shares.allows_listing(caller.share, path, prefix):
+    caller = current_caller()
+    if caller.share is not None and not public_shares.allows_listing(caller.share, path, prefix):
         raise Forbidden(f"{path} is not publicly listable: only single files can be read without a token")
 
 
 def can_list(path: str) -> bool:
     """Return False if the caller reads through a share that hides the directory's names."""
-    caller = _caller.get()
-    return caller is None or caller.share is None or public_shares.allows_listing(caller.share, path)
+    caller = current_caller()
+    return caller.share is None or public_shares.allows_listing(caller.share, path)
 
 
 def require_visible_entry(reader: Reader, path: str) -> None:
     """Raise NotFound if the caller reads through a share that hides the entry. A directory that cannot be listed looks
     like a missing path, so that its name cannot be confirmed by guessing."""
-    caller = _caller.get()
-    if caller is None or (share := caller.share) is None or public_shares.is_unrestricted(share):
+    share = current_caller().share
+    if share is None or public_shares.is_unrestricted(share):
         return
     if public_shares.stands_for_version(share):  # ``require_valid_credentials`` checks the entry itself
         return
@@ -194,9 +159,7 @@ def require_visible_entry(reader: Reader, path: str) -> None:
 
 def readable_roots(needed: Need = "reader") -> list[str]:
     """Return the topmost paths at which the current caller has ``needed``. None of them is inside another."""
-    caller = _caller.get()
-    if caller is None:
-        return [paths.ROOT]
+    caller = current_caller()
     prefixes = {
         grant.prefix
         for grant in caller.grants
@@ -209,9 +172,7 @@ def readable_subtrees(path: str, needed: Need = "reader") -> list[str]:
     """Return the subtrees of a normalized path in which the current caller has ``needed``, which the reader role must
     include, or [] if it has that for the whole path. Above these subtrees, the caller sees only their ancestor
     directories. Raise Forbidden if there are none."""
-    caller = _caller.get()
-    if caller is None:
-        return []
+    caller = current_caller()
     if caller.has_role(needed, path):
         caller.record_path_for_audit(path)
         return []
@@ -254,8 +215,7 @@ def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Sha
 
 def revocable_tokens(reader: Reader) -> list[Token]:
     """Return the tokens, users and service accounts that the current caller may revoke."""
-    caller = _caller.get()
-    owner = None if caller is None else caller.record
+    owner = current_caller().record
     return [
         token
         for token in reader.tokens()
@@ -293,16 +253,16 @@ class AccessControl:
         """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests).
         Renewals have an allowance of their own, so that the caller's other requests cannot cost it a lease."""
         self.note_use(caller)
-        if counted:
+        if counted and not caller.is_trusted:
             self._count_request(caller, is_renewal=is_renewal)
-        return _CallerScope(caller)
+        return CallerScope(caller)
 
     def _count_request(self, caller: Caller, *, is_renewal: bool = False) -> None:
         for name, per_s in caller.rate_limits():
             self._rates.take((name, per_s, is_renewal), name, per_s, self._clock.monotonic())
 
-    def note_use(self, caller: Caller | None) -> None:
-        if caller is not None and caller.token:
+    def note_use(self, caller: Caller) -> None:
+        if caller.token:
             self.token_uses[caller.token] = self._consensus.clocks.cached_time_ms()
 
     async def authenticate(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
@@ -370,10 +330,11 @@ class AccessControl:
         self, read: public_shares.PublicRead, timeout_s: float
     ) -> AbstractContextManager[None]:
         """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
-        found, requester = await self.caller_with_public_access(read, None, timeout_s, needs_quorum=True), _caller.get()
+        found = await self.caller_with_public_access(read, None, timeout_s, needs_quorum=True)
         if found is None:
             raise Forbidden(f"{read.path} is not publicly readable")
-        if requester is not None:
+        requester = current_caller()
+        if not requester.is_trusted:
             found.touched = requester.touched
         return self.acting_as(found)
 
@@ -409,8 +370,8 @@ class AccessControl:
 
     async def require_root_still_public(self) -> None:
         """Raise Unauthorized if the caller lists the root through a public share that a bucket now suspends."""
-        caller = _caller.get()
-        if caller is not None and caller.public_read is not None and caller.public_read.lists_root:
+        caller = current_caller()
+        if caller.public_read is not None and caller.public_read.lists_root:
             await self._list_thread.call(lambda reader: self.require_valid_credentials(reader, caller))
 
     async def _find_or_retry_after_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
@@ -469,9 +430,7 @@ class AccessControl:
         """Raise Unauthorized if the caller's token, share or membership is no longer valid in the state of ``reader``.
         ``caller`` defaults to the current caller; a watch passes the caller that opened it. On the event loop, this
         leaves the buckets of a public root to ``require_root_still_public``."""
-        caller = caller or _caller.get()
-        if caller is None:
-            return
+        caller = caller or current_caller()
         if caller.token and not reader.run_query(is_token_valid, caller.token, self._consensus.clocks.time_ms()):
             raise Unauthorized(_REVOKED)
         if caller.record is not None and caller.record.has_changing_grants:
@@ -493,8 +452,8 @@ class AccessControl:
 
     def authorize(self, command: Command) -> int:
         """Raise Forbidden unless the current caller may execute the command. Return the caller's token id."""
-        caller = _caller.get()
-        if caller is None:
+        caller = current_caller()
+        if caller.is_trusted:
             return 0
         self._refresh_grants(caller)
         CommandAuthorizer(caller, self._reader, self._consensus.clocks.time_ms).authorize(command)
@@ -503,12 +462,12 @@ class AccessControl:
     async def authorize_side_effects(self, command: Command) -> None:
         """Raise Forbidden if the command would lift a quota, shorten a history or revoke further keys, and the current
         caller may not. The result holds only within the command's turn; see ``command_order``."""
-        caller = _caller.get()
+        caller = current_caller()
         if isinstance(command, commands.TokenRevoke):
-            if command.descendants and caller is not None and not caller.has_role("admin", paths.ROOT):
+            if command.descendants and not caller.has_role("admin", paths.ROOT):
                 await self._list_thread.call(partial(authorize_descendants, caller, command.name))
             return
-        if caller is not None:
+        if not caller.is_trusted:
             await require_quotas_stay(command, caller, self._reader, self._list_thread)
         with self._reader.transaction():
             require_history_stays(command, caller, self._reader, self._consensus.clocks.time_ms())

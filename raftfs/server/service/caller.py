@@ -1,16 +1,17 @@
-"""The client that sent a request, and the check of one of its permissions."""
+"""On whose behalf the current task works, and the check of one of that caller's permissions."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextvars import Context, ContextVar
+from typing import Final
 
 import msgspec
 
 from raftfs import limits
 from raftfs.common import paths, permissions
-from raftfs.errors import (
-    Forbidden,
-)
+from raftfs.common.contexts import fresh_context
+from raftfs.errors import Forbidden
 from raftfs.server.service import public_shares
 from raftfs.server.service.required_actions import Need
 from raftfs.server.state import commands
@@ -35,9 +36,10 @@ class Caller(msgspec.Struct):
     record: Token | None = None  # the stored token
     # for an anonymous writer, the bucket policy that decides its permissions; its ``grants`` are only an upper bound
     write_policy: Share | None = None
+    is_trusted: bool = False  # only NODE and TRUSTED_CLIENT, to which no check, limit or audit applies
 
     def record_path_for_audit(self, path: str) -> None:
-        if len(self.touched) < limits.AUDIT_PATHS_MAX:
+        if not self.is_trusted and len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
     def rate_limits(self) -> Collection[tuple[str, int]]:
@@ -50,6 +52,8 @@ class Caller(msgspec.Struct):
         return rates
 
     def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
+        if self.is_trusted:
+            return True
         grants = self.grants if self.write_policy is None else anonymous_writers.exact_grants(self.write_policy, path)
         allowed = permissions.actions_at(grants, path, is_directory=is_directory)
         if isinstance(role, str):
@@ -87,6 +91,45 @@ class Caller(msgspec.Struct):
             self.require_role(role, path, path_label)
         except Forbidden as error:
             raise Forbidden(f"{error.detail}. The reason is that {reason}. {advice}", outcome="not_applied") from None
+
+
+ALL_PERMISSIONS: Final = (Grant("admin", paths.ROOT),)
+
+NODE: Final = Caller("this node", ALL_PERMISSIONS, is_trusted=True)
+"""The caller of the node's own work."""
+TRUSTED_CLIENT: Final = Caller("", ALL_PERMISSIONS, is_trusted=True)
+"""Any client of a cluster without access control, unless it names an S3 key."""
+
+_caller: Final[ContextVar[Caller | None]] = ContextVar("caller", default=None)
+
+
+def current_caller() -> Caller:
+    caller = _caller.get()
+    if caller is None:  # no RaftfsError, which cleanup and retry loops would swallow
+        raise RuntimeError("this task has no caller, so its permissions cannot be checked")
+    return caller
+
+
+def context_of(caller: Caller) -> Context:
+    """Return the context for a new task that inherits nothing from the current request."""
+    context = fresh_context()
+    context.run(_caller.set, caller)
+    return context
+
+
+class CallerScope:
+    """Sets the current caller. It is on every request's path, and a class is cheaper than ``contextmanager``."""
+
+    __slots__ = ("_before", "_caller")
+
+    def __init__(self, caller: Caller | None) -> None:
+        self._caller = caller
+
+    def __enter__(self) -> None:
+        self._before = _caller.set(self._caller)
+
+    def __exit__(self, *_: object) -> None:
+        _caller.reset(self._before)
 
 
 def _expands_to(grant: Grant, path: str) -> bool:

@@ -35,8 +35,8 @@ _LASTING_MS: Final = 3_600_000  # far longer than a command waits to be applied
 _SPLIT_ADVICE: Final = "Send these operations as separate requests"
 
 
-def require_history_stays(command: commands.Command, caller: Caller | None, reader: Reader, now_ms: int) -> None:
-    """Raise Forbidden if the command breaks one of the rules. ``caller`` is None without access control."""
+def require_history_stays(command: commands.Command, caller: Caller, reader: Reader, now_ms: int) -> None:
+    """Raise Forbidden if the command breaks one of the rules."""
     if isinstance(command, commands.Transaction) and (command.marker is not None or command.authors):
         return  # replication and restores repeat what another cluster has done
     check = _HistoryCheck(caller, reader, now_ms)
@@ -105,7 +105,7 @@ class _PolicyForecast:
 class _HistoryCheck:
     """Checks the operations of one command, in order."""
 
-    def __init__(self, caller: Caller | None, reader: Reader, now_ms: int) -> None:
+    def __init__(self, caller: Caller, reader: Reader, now_ms: int) -> None:
         self._caller = caller
         self._reader = reader
         self._now_ms = now_ms
@@ -222,7 +222,7 @@ class _HistoryCheck:
                 self._require_permission(reason, source, _SPLIT_ADVICE)
 
     def _require_permission(self, reason: str, path: str, advice: str) -> None:
-        if self._caller is not None and not self._caller.has_role("delete-versions", path, is_directory=True):
+        if not self._caller.has_role("delete-versions", path, is_directory=True):
             self._caller.require_role_because(reason, "delete-versions", path, advice)
 
 

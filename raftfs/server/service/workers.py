@@ -11,9 +11,9 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ParamSpec, TypeVar
 
-from raftfs.common.contexts import fresh_context
 from raftfs.common.thread_pool import to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
+from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.state import Reader
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 
@@ -91,14 +91,14 @@ class DatabaseReaderThread:
 
 
 class BackgroundTasks:
-    """Tasks that outlive the call that started them, and end with the service. They run without a caller, so that they
+    """Tasks that outlive the call that started them, and end with the service. They run as the node, so that they
     can finish regardless of the original caller's permissions."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        task = asyncio.create_task(work, name=name, context=fresh_context())
+        task = asyncio.create_task(work, name=name, context=context_of(NODE))
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
         return task

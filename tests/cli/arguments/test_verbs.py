@@ -17,7 +17,7 @@ from raftfs_cli.commands.files import trash
 from raftfs_cli.main import app
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 
 
 @pytest.fixture(scope="module")
@@ -169,7 +169,7 @@ def test_trash_empty_deletes_only_deleted_files_below_the_path(cli: _Cli, raftfs
 async def test_trash_empty_spares_a_file_that_is_restored_at_the_last_moment(cluster: LocalCluster) -> None:
     class RacingClient(AsyncClient):
         async def forget(self, path: Any, *args: Any, **kwargs: Any) -> Any:
-            await self.undelete(path)
+            await self.trash.restore(path)
             return await super().forget(path, *args, **kwargs)
 
     async with RacingClient(cluster.url) as client:

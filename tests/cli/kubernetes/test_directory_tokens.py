@@ -39,7 +39,7 @@ async def test_the_tokens_follow_the_list_and_a_revoked_one_never_returns(tmp_pa
 
     async def grants_of(token: str) -> list[str]:
         async with AsyncClient(cluster.urls, token=token) as client:
-            return [f"{grant.role}:{grant.prefix}" for grant in (await client.whoami()).grants]
+            return [f"{grant.role}:{grant.prefix}" for grant in (await client.auth.whoami()).grants]
 
     (tmp_path / "service-account").write_text("token")
     async with (
@@ -48,7 +48,7 @@ async def test_the_tokens_follow_the_list_and_a_revoked_one_never_returns(tmp_pa
         RawTestServer(respond) as server,
         Kubernetes(str(server.make_url("")), tmp_path / "service-account") as api,
     ):
-        await root.token_create("kubernetes-csi", ["admin:/volumes"])
+        await root.admin.tokens.create("kubernetes-csi", ["admin:/volumes"])
         first = await reconcile(a="writer:/a", b="reader:/b")
         assert await grants_of(first["a"]) == ["writer:/a"]
         assert await reconcile(a="reader:/a") == {"a": first["a"]}
@@ -62,4 +62,4 @@ async def test_the_tokens_follow_the_list_and_a_revoked_one_never_returns(tmp_pa
                 await grants_of(first[name])
 
         await reconcile()
-        assert [token.name for token in await root.token_list()] == ["kubernetes-csi"]
+        assert [token.name for token in await root.admin.tokens.list()] == ["kubernetes-csi"]

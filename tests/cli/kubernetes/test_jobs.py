@@ -31,7 +31,7 @@ async def test_tokens_are_registered_only_after_the_cluster_is_recorded(cluster:
     statuses, seen = [403, 503, 200, 200], list[tuple[Any, list[str]]]()
 
     async def respond(request: web.BaseRequest) -> web.Response:
-        seen.append((await request.json(), [token.name for token in await client.token_list()]))
+        seen.append((await request.json(), [token.name for token in await client.admin.tokens.list()]))
         return web.json_response({"message": "no permission"}, status=statuses.pop(0))
 
     (tmp_path / "token").write_text("token")
@@ -44,7 +44,7 @@ async def test_tokens_are_registered_only_after_the_cluster_is_recorded(cluster:
             await jobs.prepare(client, api, "/marker", {"s3": (make_token(), ["admin:/"])}, print)
         for _ in range(2):  # the second token replaces the first
             await jobs.prepare(client, api, "/marker", {"s3": (make_token(), ["admin:/"])}, print)
-        patch = {"data": {"identity": (await client.cluster_status()).identity}}
+        patch = {"data": {"identity": (await client.admin.cluster.status()).identity}}
     assert seen == [(patch, []), (patch, []), (patch, []), (patch, ["s3"])]
 
 

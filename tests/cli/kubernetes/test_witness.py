@@ -71,16 +71,16 @@ async def test_the_witness_is_named_once_and_upgrades_must_keep_it(cluster: Loca
         with pytest.raises(Conflict, match="cannot add a witness"):
             await jobs.check_upgrade(client, options, [leader, second], witness="w-0")
         await jobs.prepare(client, api, "/marker", {}, print, witness=witness)
-        placement = await client.cluster_placement()
+        placement = await client.admin.cluster.placement()
         assert placement.witness is not None
         assert (placement.copies, placement.witness.id) == (2, witness)
         await jobs.check_upgrade(client, options, [leader, second], witness=witness)
         for members_only in False, True:
             with pytest.raises(Conflict, match=f"would delete the pod of the witness {witness}"):
                 await jobs.check_upgrade(client, options, [leader, second, "new"], members_only=members_only)
-        await client.cluster_place(copies=0, witness="")
+        await client.admin.cluster.place(copies=0, witness="")
         await jobs.prepare(client, api, "/marker", {}, print, witness=witness)
-        assert (await client.cluster_placement()).witness is None
+        assert (await client.admin.cluster.placement()).witness is None
 
 
 async def test_the_witness_restarts_last(cluster: LocalCluster, server: ApiServer, api: Kubernetes) -> None:

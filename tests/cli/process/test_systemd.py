@@ -5,12 +5,11 @@ from __future__ import annotations
 import os
 import secrets
 import signal
-import socket
 import subprocess
 import sys
 import threading
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -19,37 +18,13 @@ import tomli_w
 from raftfs.errors import ConfigError
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.process.systemd import SystemdNotifier
+from tests.cli.process.fake_systemd import WAIT_S_MAX, FakeSystemd
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 
 pytestmark = pytest.mark.cluster
 
-WAIT_S_MAX = 60.0
 SILENCE_S = 1.0  # ten times the ping interval of a healthy server in these tests
-
-
-class FakeSystemd:
-    """The receiving end of the notification socket."""
-
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self._socket.bind("\0" + name[1:] if name.startswith("@") else name)
-
-    def receive(self, timeout_s: float = WAIT_S_MAX) -> list[str]:
-        """Return the lines of the next datagram. Raises TimeoutError."""
-        self._socket.settimeout(timeout_s)
-        return self._socket.recv(65536).decode().splitlines()
-
-    def receive_until(self, matches: Callable[[str], bool], timeout_s: float = WAIT_S_MAX) -> str:
-        """Return the first matching line. Raises TimeoutError if no datagram arrives for ``timeout_s``."""
-        while True:
-            for line in self.receive(timeout_s):
-                if matches(line):
-                    return line
-
-    def close(self) -> None:
-        self._socket.close()
 
 
 @pytest.fixture(params=["path", "abstract"])

@@ -20,7 +20,7 @@ from raftfs.common.net.tokens import make_token
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import is_port_free
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
-from tests.cli.process.test_systemd import WAIT_S_MAX, FakeSystemd
+from tests.cli.process.fake_systemd import WAIT_S_MAX, FakeSystemd
 from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import address_of, send
 from tests.support.ports import free_address

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,8 +11,8 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs_cli.terminal.exit_codes import INTERRUPTED
 from tests.cli.conftest import Raftfs
+from tests.cli.terminal.typed_answers import QUESTION, terminal
 
-QUESTION = "Continue?"
 MONTH_S = 30 * 86_400
 
 
@@ -28,23 +26,6 @@ def cluster() -> Iterator[LocalCluster]:
 def history_age_s(raftfs: Raftfs) -> Iterator[Callable[[], int]]:
     yield lambda: int(json.loads(raftfs("cluster", "settings", "--json").out)["history_age_s"])
     raftfs("cluster", "settings", "history_age_s=", "history_versions=")
-
-
-@contextmanager
-def terminal(answer: str) -> Iterator[None]:
-    """Make standard input a terminal on which the answer has been typed."""
-    keyboard, device = os.openpty()
-    os.write(keyboard, f"{answer}\n".encode())
-    saved = os.dup(0)
-    os.dup2(device, 0)
-    try:
-        with open(device) as stdin, pytest.MonkeyPatch.context() as patch:
-            patch.setattr("sys.stdin", stdin)
-            yield
-    finally:
-        os.dup2(saved, 0)
-        os.close(saved)
-        os.close(keyboard)
 
 
 @pytest.mark.parametrize("words", [("cluster", "settings", "history_age_s=6m"), ("apply", "store.toml")])

@@ -204,7 +204,7 @@ async def test_glob_matches_wildcards_and_literal_paths(fs: AsyncClient, folder:
     assert await find("..") == await find("x" * 256) == await find("top.csv/x") == []
     assert [entry async for entry in fs.glob(f"{folder}/top.csv")] == [await fs.stat(f"{folder}/top.csv")]
     assert await find("none/*") == await find("top.csv/*") == await find("none") == []
-    assert [entry.name async for entry in fs.iterdir(folder)] == ["[1].csv", "a", "b", "top.csv"]
+    assert [entry.name async for entry in fs.list(folder)] == ["[1].csv", "a", "b", "top.csv"]
 
 
 async def test_rename_and_copy_honor_replace_and_if_match(fs: AsyncClient, folder: str) -> None:
@@ -231,7 +231,7 @@ async def test_reads_work_at_every_consistency_level(fs: AsyncClient, folder: st
 
 
 async def test_cluster_status_reports_the_leader_and_quorum(fs: AsyncClient, server_url: str) -> None:
-    status = await fs.cluster_status()
+    status = await fs.admin.cluster.status()
     assert status.leader is not None
     assert (status.leader.url, status.quorum) == (server_url, True)
 

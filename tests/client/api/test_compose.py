@@ -44,11 +44,11 @@ async def test_compose_in_a_transaction(fs: AsyncClient, folder: str) -> None:
 
 
 async def test_s3_secret_can_be_retrieved_until_the_key_is_revoked(fs: AsyncClient) -> None:
-    secret = await fs.token_create("an-s3-key", ["reader:/"], s3=True)
-    assert await fs.token_s3_secret("an-s3-key") == secret
-    await fs.token_revoke("an-s3-key")
+    secret = await fs.admin.tokens.create("an-s3-key", ["reader:/"], s3=True)
+    assert await fs.admin.tokens.s3_secret("an-s3-key") == secret
+    await fs.admin.tokens.revoke("an-s3-key")
     with pytest.raises(errors.NotFound):
-        await fs.token_s3_secret("an-s3-key")
+        await fs.admin.tokens.s3_secret("an-s3-key")
 
 
 @pytest.fixture

@@ -21,14 +21,14 @@ from tests.support.scripted_server import ScriptedServer, never_respond, problem
 
 async def test_lease_is_renewed_until_it_is_released(fs: AsyncClient, folder: str) -> None:
     async with fs.lease(f"{folder}/job", ttl_s=1.5, holder="first") as lease:
-        (taken,) = [one for one in await fs.lease_list() if one.name == f"{folder}/job"]
+        (taken,) = [one for one in await fs.leases.list() if one.name == f"{folder}/job"]
         assert (taken.holder, taken.token) == ("first", lease.token)
         with pytest.raises(LeaseHeld, match="first holds the lease"):
             async with fs.lease(f"{folder}/job", timeout=0):
                 pass
         async with asyncio.timeout(60):
             while True:
-                (now,) = [one for one in await fs.lease_list() if one.name == f"{folder}/job"]
+                (now,) = [one for one in await fs.leases.list() if one.name == f"{folder}/job"]
                 if now.expires_ms >= taken.expires_ms + 1500:  # past the original expiry
                     break
                 await asyncio.sleep(0.1)
@@ -55,7 +55,7 @@ async def test_writes_and_block_exit_raise_after_the_lease_is_lost(fs: AsyncClie
 
     async def lose_lease(error: Exception | None) -> None:
         async with fs.lease(f"{folder}/job", ttl_s=3) as lease:
-            await fs.lease_release(f"{folder}/job")
+            await fs.leases.release(f"{folder}/job")
             with pytest.raises(LeaseLost, match="nobody holds it now"):  # from the server; the client does not know yet
                 await fs.mkdir(folder, lease=lease)
             with pytest.raises(LeaseLost, match="nobody holds it now"):  # rather than AlreadyExists
@@ -86,12 +86,12 @@ def test_blocking_client_holds_a_lease_in_a_with_block(blocking: Client, folder:
         assert lease.claim == f"{folder}/job={lease.token}"
         blocking.write(f"{folder}/f", b"1", parents=True, lease=lease)
         with pytest.raises(LeaseHeld):
-            blocking.lease_acquire(f"{folder}/job")
-        assert blocking.lease_renew(f"{folder}/job", lease.token, ttl_s=60).token == lease.token
+            blocking.leases.acquire(f"{folder}/job")
+        assert blocking.leases.renew(f"{folder}/job", lease.token, ttl_s=60).token == lease.token
     assert lease.lost
-    assert f"{folder}/job" not in [one.name for one in blocking.lease_list()]
+    assert f"{folder}/job" not in [one.name for one in blocking.leases.list()]
     with pytest.raises(LeaseLost), blocking.lease(f"{folder}/job"):
-        blocking.lease_release(f"{folder}/job")
+        blocking.leases.release(f"{folder}/job")
     with pytest.raises(InvalidRequest, match="ttl_s"), blocking.lease("job", ttl_s=0.001):
         pass
 
@@ -101,11 +101,11 @@ async def test_fenced_block_rejects_calls_without_a_lease_argument(fs: AsyncClie
     async with fs.lease(f"{folder}/job") as lease:
         claim = lease.claim
         with writes_fenced_by(claim):
-            await fs.set_quota(folder, files_max=10)
+            await fs.admin.quotas.set(folder, files_max=10)
     with writes_fenced_by(claim), pytest.raises(LeaseLost):
-        await fs.set_quota(folder, files_max=20)
-    assert (await fs.quota(folder)).files_max == 10
-    await fs.set_quota(folder, files_max=30)
+        await fs.admin.quotas.set(folder, files_max=20)
+    assert (await fs.admin.quotas.show(folder)).files_max == 10
+    await fs.admin.quotas.set(folder, files_max=30)
 
 
 async def test_more_waiters_than_connections_take_turns_and_do_not_block_the_renewal(
@@ -123,24 +123,24 @@ async def test_more_waiters_than_connections_take_turns_and_do_not_block_the_ren
         for number in range(count):
             group.create_task(take_turns(number))
         async with asyncio.timeout(60):
-            while not fs._transport._held_limiter.is_exhausted:  # noqa: ASYNC110
+            while not fs._transport.limiter("held").is_exhausted:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         await asyncio.sleep(limits.LEASE_ASK_S_MAX)  # the others have their tickets by now
-        assert not fs._transport._limiters[False].is_exhausted
-        await fs.lease_renew(folder, lease.token)
+        assert not fs._transport.limiter("small").is_exhausted
+        await fs.leases.renew(folder, lease.token)
     assert len(turns) == 2 * count
     # A waiter is skipped if a busy machine stalls it, so the order need not be exact.
     assert len(set(turns[:count])) > 0.9 * count
 
 
 async def test_waiter_that_times_out_gives_up_its_place(fs: AsyncClient, folder: str) -> None:
-    entry = await fs.lease_acquire(folder, holder="first", ttl_s=60)
+    entry = await fs.leases.acquire(folder, holder="first", ttl_s=60)
     with pytest.raises(InvalidRequest, match="ttl_s"):
         await fs.lease(folder, ttl_s=0).__aenter__()
     with pytest.raises(LeaseHeld, match="first holds the lease") as raised:
         await fs.lease(folder, timeout=0.2).__aenter__()
     assert raised.value.outcome == "not_applied"
-    await fs.lease_release(folder, entry.token)
+    await fs.leases.release(folder, entry.token)
     async with fs.lease(folder, timeout=0):
         pass
 
@@ -173,9 +173,9 @@ async def test_renewal_that_hangs_at_the_only_endpoint_is_repeated(
 
 
 def test_result_of_acquire_fences_writes(blocking: Client, folder: str) -> None:
-    entry = blocking.lease_acquire(f"{folder}/ü =")
+    entry = blocking.leases.acquire(f"{folder}/ü =")
     blocking.write(folder, b"1", lease=entry)
-    blocking.lease_release(entry.name, entry.token)
+    blocking.leases.release(entry.name, entry.token)
     with pytest.raises(LeaseLost):
         blocking.write(folder, b"2", lease=entry)
 

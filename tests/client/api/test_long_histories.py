@@ -37,19 +37,19 @@ async def test_directory_with_many_past_names_is_restored_stepwise(limited: InPr
             await fs.remove(f"/p/d/sub/{number}")
         await fs.write("/p/d/f", b"new")
 
-        await fs.set_quota("/p", files_max=3)
+        await fs.admin.quotas.set("/p", files_max=3)
         with pytest.raises(QuotaExceeded):
-            await fs.undelete("/p/d", "/p/copy", revision=revision)
+            await fs.trash.restore("/p/d", "/p/copy", revision=revision)
         assert await read_tree(fs, "/p") == {"/p/d/f": b"new", "/p/d/sub/g": b"below"}
-        await fs.set_quota("/p", files_max=100)
+        await fs.admin.quotas.set("/p", files_max=100)
 
-        restored = await fs.undelete("/p/d", "/p/copy", revision=revision)
+        restored = await fs.trash.restore("/p/d", "/p/copy", revision=revision)
         assert (restored.path, restored.metadata) == ("/p/copy", {"color": "red"})
         assert await read_tree(fs, "/p/copy") == {"/p/copy/f": b"old", "/p/copy/sub/g": b"below"}
 
         await fs.remove("/p", recursive=True)
         await fs.write("/p/d/other", b"", parents=True)
-        await fs.undelete("/p/d", replace=True)
+        await fs.trash.restore("/p/d", replace=True)
         assert await read_tree(fs, "/p") == {"/p/d/f": b"new", "/p/d/sub/g": b"below"}
 
 
@@ -57,7 +57,7 @@ async def test_file_is_forgotten_behind_many_others(limited: InProcessCluster) -
     async with AsyncClient(limited.urls) as fs:
         for _ in range(40):
             written = await fs.write("/f", b"secret")
-            assert (await fs.forget("/f", written.revision)).versions == [written.revision]
+            assert (await fs.history.delete("/f", written.revision)).versions == [written.revision]
         assert await read_tree(fs, "/") == {}
 
 

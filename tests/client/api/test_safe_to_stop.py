@@ -69,13 +69,13 @@ async def test_cluster_wait_targets_the_index_at_the_start_of_the_call() -> None
     more = {"applied_index": 95, "complete_index": 90}
     async with ScriptedServer() as server, AsyncClient(server.url) as client:
         server.play(respond_with(_status({"complete_index": 89})), respond_with(_status(more)))
-        assert (await client.cluster_wait()).members[1].applied_index == 95
+        assert (await client.admin.cluster.wait()).members[1].applied_index == 95
         server.play(*[respond_with(_status({"reachable": False}))] * 100)
         with pytest.raises(errors.DeadlineExceeded, match="n2 is not reachable"):
-            await client.cluster_wait(timeout=0.5)
+            await client.admin.cluster.wait(timeout=0.5)
         server.play(respond_with(_status({"reachable": False})))
-        assert (await client.cluster_wait(["n2"])).quorum
+        assert (await client.admin.cluster.wait(["n2"])).quorum
 
 
 async def test_cluster_wait_returns_for_a_healthy_real_cluster(fs: AsyncClient) -> None:
-    assert (await fs.cluster_wait()).quorum
+    assert (await fs.admin.cluster.wait()).quorum

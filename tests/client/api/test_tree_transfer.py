@@ -14,7 +14,7 @@ FILE_COUNT = 250
 
 
 async def count_file_requests(fs: AsyncClient) -> int:
-    (member,) = (await fs.cluster_status()).members
+    (member,) = (await fs.admin.cluster.status()).members
     assert member.traffic is not None
     return member.traffic.reads + member.traffic.writes
 

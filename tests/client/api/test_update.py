@@ -214,7 +214,7 @@ def test_failed_updates_change_nothing(blocking: Client, folder: str) -> None:
     with pytest.raises(errors.PreconditionFailed):  # not a conflict of this update
         blocking.update(path, lambda old: b"%d" % blocking.write(path, old, if_match=0).size)  # type: ignore[arg-type]
     with pytest.raises(errors.LeaseLost, match="before it was released"), blocking.lease(path) as lease:  # noqa: PT012
-        blocking.lease_release(path)
+        blocking.leases.release(path)
         with pytest.raises(errors.LeaseLost):
             blocking.update(path, bytes.upper, lease=lease)
     assert blocking.read(path) == b"one"

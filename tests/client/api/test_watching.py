@@ -120,7 +120,7 @@ async def test_cancelled_watch_disconnects_and_can_resume(fs: AsyncClient, folde
             await asyncio.wait_for(anext(events), 0.01)
         first = await fs.write(folder, b"1")
         async with asyncio.timeout(60):
-            while fs._transport.get_session().connector._acquired:  # type: ignore[union-attr]  # noqa: ASYNC110
+            while fs._transport.channel.get_session().connector._acquired:  # type: ignore[union-attr]  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
         second = await fs.write(folder, b"2")
         assert [(await anext(events)).revision for _ in range(2)] == [first.revision, second.revision]

@@ -34,6 +34,7 @@ async def pieces() -> AsyncIterator[bytes]:
         yield DATA[start : start + PIECE]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_random_seeks_and_truncations_match_a_local_file(
     blocking: Client, server_url: str, folder: str, tmp_path: Path, seed: int
@@ -86,7 +87,7 @@ def test_patching_an_upload_is_idempotent_and_rejects_bad_patches(server_url: st
 
 async def test_many_files_share_their_memory(fs: AsyncClient, folder: str) -> None:
     data = DATA[:PIECE]
-    pool = fs._transport.write_buffers
+    pool = fs._transport.channel.write_buffers
 
     async def write(number: int) -> None:
         async with fs.open(f"{folder}/{number}", "wb", parents=True) as file:
@@ -204,7 +205,7 @@ async def test_cancellation_at_any_moment_stores_all_or_nothing(
         delay_s *= 1.7
     task.result()
     await asyncio.to_thread(wait_until, "the deletion of all uploads", lambda: not uploads(server_url, folder))
-    assert fs._transport.write_buffers.used_bytes == 0
+    assert fs._transport.channel.write_buffers.used_bytes == 0
 
 
 def test_a_failing_producer_and_a_closed_client_leave_no_upload(server_url: str, folder: str) -> None:

@@ -47,10 +47,10 @@ def test_interrupts_leave_no_lease(blocking: Client, folder: str) -> None:
             pass
         entry = None
         with interrupt_after(delay_s / 2):
-            entry = blocking.lease_acquire(f"{folder}/single-{number}", ttl_s=3600)
+            entry = blocking.leases.acquire(f"{folder}/single-{number}", ttl_s=3600)
         if entry is not None:
-            blocking.lease_release(entry.name)
-    wait_until("the releases", lambda: not [one for one in blocking.lease_list() if one.name.startswith(folder)], 30)
+            blocking.leases.release(entry.name)
+    wait_until("the releases", lambda: not [one for one in blocking.leases.list() if one.name.startswith(folder)], 30)
 
 
 def test_interrupted_listing_or_reading_continues(blocking: Client, folder: str) -> None:

@@ -211,7 +211,7 @@ def test_errors_have_errno_and_filename_also_after_pickling(blocking: Client, fo
         (lambda: blocking.stat(missing), errno.ENOENT, missing),
         (lambda: blocking.list(missing), errno.ENOENT, missing),
         (lambda: blocking.remove(missing), errno.ENOENT, missing),
-        (lambda: blocking.quota(missing), errno.ENOENT, missing),
+        (lambda: blocking.admin.quotas.show(missing), errno.ENOENT, missing),
         (lambda: blocking.open(missing), errno.ENOENT, missing),
         (lambda: blocking.open(missing, "w"), errno.ENOENT, missing),
         (lambda: blocking.open(f"{file}/f", "w"), errno.ENOTDIR, f"{file}/f"),

@@ -10,6 +10,8 @@ from aiohttp import web
 
 from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
+from raftfs.common.net.tokens import make_token
 from raftfs.interfaces.mount.store_client import MountClient
 from tests.support.scripted_server import (
     ScriptedServer,
@@ -83,6 +85,15 @@ async def test_gateway_client_reads_from_the_leader(site: ScriptedCluster) -> No
             assert await fs.read("/f") == b"x"
     assert (len(site.frontend.seen), len(site.leader.seen)) == (REQUESTS_TO_ROUTE - 2, 2)
     assert not site.follower.seen
+
+
+async def test_rate_limit_of_one_caller_keeps_the_route_of_the_others(site: ScriptedCluster) -> None:
+    async with GatewayClient(site.frontend.url) as fs:
+        await site.write_until_routed(fs)
+        site.leader.play(problem(429, "too_many_requests"))
+        await fs.acting_as(Credentials(make_token())).write("/f", b"x")
+        assert site.leader.seen
+        assert fs.cached_leader_url == site.leader.url
 
 
 async def test_gateway_client_lists_keys_at_the_leader(site: ScriptedCluster) -> None:
@@ -186,7 +197,7 @@ def delayed(delay_s: float) -> Step:
 
 
 def routes_directly(fs: AsyncClient) -> bool:
-    return fs._transport._router.cached_leader_url is not None
+    return fs._transport.channel.router.cached_leader_url is not None
 
 
 async def test_leader_that_sheds_a_write_keeps_the_next_ones(site: ScriptedCluster, fs: AsyncClient) -> None:
@@ -235,7 +246,7 @@ async def test_client_returns_to_the_leader_of_a_slow_cluster_and_stays(site: Sc
 
 async def test_discovery_does_not_queue_behind_slow_requests(site: ScriptedCluster, fs: AsyncClient) -> None:
     site.frontend.play(never_respond)
-    waiting = [asyncio.create_task(fs.cluster_status()) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
+    waiting = [asyncio.create_task(fs.admin.cluster.status()) for _ in range(limits.CLIENT_CONNECTIONS_MAX)]
     await until(lambda: len(site.frontend.seen) >= limits.CLIENT_CONNECTIONS_MAX)
     await fs.write("/f", BIG)
     assert site.leader.seen

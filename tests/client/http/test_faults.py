@@ -433,12 +433,12 @@ async def test_invalid_arguments_are_rejected_before_sending(scripted: ScriptedS
         quick.read("/f", timeout=-1),
         quick.write("/f", b"", content_type="a\r\nb"),
         quick.rename("/f", "/g", if_match=-1),
-        quick.undelete("/f", revision=-1),
-        quick.snapshot_create("s", expires_s=-1),
-        quick.set_quota("/d", files_max=-1),
-        quick.lease_acquire("/l", holder="x" * 256),
-        quick.lease_renew("/l", 0),
-        quick.cluster_transfer(5),  # type: ignore[arg-type]
+        quick.trash.restore("/f", revision=-1),
+        quick.snapshots.create("s", expires_s=-1),
+        quick.admin.quotas.set("/d", files_max=-1),
+        quick.leases.acquire("/l", holder="x" * 256),
+        quick.leases.renew("/l", 0),
+        quick.admin.cluster.transfer(5),  # type: ignore[arg-type]
     ):
         with pytest.raises(errors.InvalidRequest):
             await call

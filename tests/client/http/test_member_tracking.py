@@ -113,7 +113,7 @@ async def servers() -> AsyncIterator[list[ScriptedServer]]:
 async def test_client_falls_back_to_a_member_after_all_endpoints_and_returns(servers: list[ScriptedServer]) -> None:
     first, second, learned = servers
     async with AsyncClient([first.url, second.url], token=TOKEN) as client:
-        await client._transport.failover.refresh()
+        await client._transport.channel.failover.refresh()
         assert "Authorization" not in learned.leader_queries[0].headers
         first.play(problem(503, "unavailable"), content(b"0"))
         assert await client.read("/f") == b"1"
@@ -129,5 +129,5 @@ async def test_client_falls_back_to_a_member_after_all_endpoints_and_returns(ser
                 await pinned.read("/f", timeout=0.3)
 
         second.play(content(b"1"))
-        await client._transport.failover.refresh()
+        await client._transport.channel.failover.refresh()
         assert await client.read("/f") == b"1"

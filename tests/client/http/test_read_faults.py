@@ -106,7 +106,7 @@ async def test_response_from_another_kind_of_server_raises_bad_answer(
 ) -> None:
     scripted.play(raw(answer))
     with pytest.raises(errors.BadAnswer, match=scripted.url):
-        await quick.cluster_status()
+        await quick.admin.cluster.status()
     with pytest.raises(errors.BadAnswer) as caught:
         await quick.write("/f", b"x")
     assert caught.value.outcome == "unknown"

@@ -8,6 +8,7 @@ import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -46,7 +47,7 @@ def call(unprivileged: Call, server_url: str) -> Call:
 
     async def call_method(name: str, arguments: Any, options: Any) -> Any:
         async with AsyncClient(server_url) as client:
-            return await getattr(client, name)(*arguments, **options)
+            return await attrgetter(name)(client)(*arguments, **options)
 
     return lambda name, *arguments, **options: unprivileged(asyncio.run, call_method(name, arguments, options))
 
@@ -66,7 +67,7 @@ def stored_files(fs: Client, top: str) -> list[str]:
     return [entry.path.removeprefix(f"{top}/") for entry in fs.list(top, recursive=True) if entry.type == "file"]
 
 
-@pytest.mark.parametrize("method", ["put_tree", "sync_put", "sync_both"])
+@pytest.mark.parametrize("method", ["put_tree", "sync.put", "sync.both"])
 def test_upload_raises_after_all_readable_files(call: Call, blocking: Client, folder: str, method: str) -> None:
     create_files("a", "b", "closed/c", "names-only/d", "z")
     create_files("large", data=bytes(2_000_000))
@@ -91,13 +92,13 @@ def test_command_uploads_all_readable_files_and_fails(
     assert stored_files(blocking, folder) == ["b"]
 
 
-@pytest.mark.parametrize("method", ["sync_put", "sync_both"])
+@pytest.mark.parametrize("method", ["sync.put", "sync.both"])
 def test_unreadable_files_are_not_deleted_in_the_store(call: Call, blocking: Client, folder: str, method: str) -> None:
     create_files("a", "b", "closed/c", "names-only/d")
     call(method, ".", folder)
     for name, mode in (("a", 0), ("closed", 0), ("names-only", 0o400)):
         os.chmod(name, mode)
-    options = {"delete": True} if method == "sync_put" else {}
+    options = {"delete": True} if method == "sync.put" else {}
     reported: dict[Path, Exception] = {}
     call(method, ".", folder, max_delete=100, on_error=reported.__setitem__, **options)
     assert sorted(map(str, reported)) == ["a", "closed", "names-only/d"]
@@ -109,12 +110,12 @@ def test_directory_is_not_deleted_for_an_unreadable_file(call: Call, blocking: C
     create_files("a")
     os.chmod("a", 0)
     with pytest.raises(errors.Conflict, match="completely readable"):
-        call("sync_put", ".", folder, delete=True, max_delete=100)
+        call("sync.put", ".", folder, delete=True, max_delete=100)
     assert stored_files(blocking, folder) == ["a/only-copy"]
 
 
 @pytest.mark.parametrize("size", [3, 2_000_000])
-@pytest.mark.parametrize("method", ["get_tree", "sync_get"])
+@pytest.mark.parametrize("method", ["get_tree", "sync.get"])
 def test_download_writes_all_other_files(call: Call, blocking: Client, folder: str, method: str, size: int) -> None:
     store_files(blocking, folder, "a", "locked/b", "locked/new/c", "locked/new/d", "z", data=b"n" * size)
     create_files("locked/b")
@@ -135,7 +136,7 @@ def test_sync_continues_after_a_large_file_that_cannot_be_replaced(call: Call, b
     store_files(blocking, folder, "locked/large", data=bytes(limits.CLIENT_COMPARED_BYTES_MIN))
     store_files(blocking, folder, "z")
     os.mkdir("locked", 0o500)
-    assert call("sync_get", folder, ".", on_error=print).added == ["z"]
+    assert call("sync.get", folder, ".", on_error=print).added == ["z"]
 
 
 @pytest.mark.parametrize("line", ["get -r {}/. .", "get {0}/a {0}/z ."])
@@ -158,7 +159,7 @@ def test_sync_deletes_no_local_file_if_one_is_unreadable(
     os.chmod(unreadable, 0)
     for dry_run in (True, False):
         reported: dict[str, Exception] = {}
-        done = call("sync_get", folder, ".", delete=True, dry_run=dry_run, on_error=reported.__setitem__)
+        done = call("sync.get", folder, ".", delete=True, dry_run=dry_run, on_error=reported.__setitem__)
         assert ([*reported], done.added, done.removed) == ([f"{folder}/{unreadable}"], ["z"], [])
     assert sorted(os.listdir()) == ["a", "extra", "extra-directory", "sub", "z"]
 
@@ -167,14 +168,14 @@ def test_sync_deletes_the_extra_files_that_it_can(call: Call, blocking: Client, 
     store_files(blocking, folder, "a")
     create_files("a", "b", "locked/c", "z")
     os.chmod("locked", 0o500)
-    assert call("sync_get", folder, ".", delete=True, on_error=print).removed == ["b", "z"]
+    assert call("sync.get", folder, ".", delete=True, on_error=print).removed == ["b", "z"]
 
 
 def test_sync_continues_after_a_directory_that_cannot_be_replaced(call: Call, blocking: Client, folder: str) -> None:
     store_files(blocking, folder, "a", "z")
     create_files("a/b", "z")
     os.chmod("a", 0o500)
-    done = call("sync_get", folder, ".", delete=True, on_error=print)
+    done = call("sync.get", folder, ".", delete=True, on_error=print)
     assert (done.added, done.changed, done.removed, os.listdir("a")) == ([], ["z"], [], ["b"])
 
 
@@ -183,7 +184,7 @@ def test_two_way_sync_catches_up_once_a_directory_is_writable(
     call: Call, blocking: Client, folder: str, locked: str
 ) -> None:
     create_files("here/sub/a", "here/b")
-    sync = partial(call, "sync_both", "here", folder)
+    sync = partial(call, "sync.both", "here", folder)
     sync()
     store_files(blocking, folder, "sub/a", "sub/new/c", "new/d")
     create_files("here/e")

@@ -26,8 +26,8 @@ def test_downloads_reject_it(blocking: Client, server_url: str, folder: str, loc
     for download in (
         lambda: blocking.get(file, local),
         lambda: blocking.get_tree(folder, local),
-        lambda: blocking.sync_get(folder, local),
-        lambda: blocking.sync_both(local, folder),
+        lambda: blocking.sync.get(folder, local),
+        lambda: blocking.sync.both(local, folder),
         lambda: other.get(folder, local, recursive=True),
         lambda: other.get([file], [local]),
         lambda: other.get_file(file, local),

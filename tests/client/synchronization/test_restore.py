@@ -29,27 +29,27 @@ async def test_restore_reverts_every_kind_of_change_and_can_be_undone(fs: AsyncC
     await fs.mkdir(f"{folder}/empty")
     await fs.set_metadata(f"{folder}/a", {"kept": "1"})
     good, same = await tree_of(fs, folder), await fs.stat(f"{folder}/same")
-    snapshot = await fs.snapshot_create(folder[1:])
+    snapshot = await fs.snapshots.create(folder[1:])
     original = await fs.stat(f"{folder}/forgotten")
     for name in ("to-directory", "to-file", "empty", "gone/deep/x", "gone", "a b\n%.é"):
         await fs.remove(f"{folder}/{name}", recursive=True)
     changed = ["changed", "forgotten", "large", "to-directory/x", "to-file", "new/deep/x", "a/y"]
     await write_all(fs, folder, dict.fromkeys(changed, b"bad"))
-    await fs.forget(original.path, original.revision)
+    await fs.history.delete(original.path, original.revision)
     await fs.set_metadata(f"{folder}/a", {"kept": "2", "added": "3"})
     await fs.set_metadata(f"{folder}/a-b", {"mode": "0o100777"}, content_type="text/html")
     bad, before = await tree_of(fs, folder), await fs.revision()
 
-    planned = await fs.restore(folder, revision=snapshot.revision, dry_run=True)
+    planned = await fs.snapshots.restore(folder, revision=snapshot.revision, dry_run=True)
     assert (await fs.revision(), planned.undo_snapshot) == (before, None)
-    done = await fs.restore(folder, revision=snapshot.revision)
+    done = await fs.snapshots.restore(folder, revision=snapshot.revision)
     assert (done.restored, done.removed, done.failed) == (planned.restored, planned.removed, {})
     assert await tree_of(fs, folder) == good
     assert await fs.stat(same.path) == same
-    again = await fs.restore(folder, revision=snapshot.revision)
+    again = await fs.snapshots.restore(folder, revision=snapshot.revision)
     assert (again.restored, again.removed, again.undo_snapshot) == ([], [], None)
-    assert (done.undo_snapshot, before) in [(one.name, one.revision) for one in await fs.snapshot_list()]
-    await fs.restore(folder, revision=done.undo_revision)
+    assert (done.undo_snapshot, before) in [(one.name, one.revision) for one in await fs.snapshots.list()]
+    await fs.snapshots.restore(folder, revision=done.undo_revision)
     assert await tree_of(fs, folder) == bad
 
 
@@ -65,9 +65,9 @@ async def test_restore_leaves_out_only_what_was_pruned(fs: AsyncClient, folder: 
     await fs.rename(f"{folder}/busy-moved", f"{folder}/archive/log", parents=True)
     await fs.rename(f"{folder}/dir", f"{folder}/other")
 
-    planned = await fs.restore(folder, revision=revision, dry_run=True)
+    planned = await fs.snapshots.restore(folder, revision=revision, dry_run=True)
     assert planned.failed.keys() >= {f"{folder}/{name}" for name in busy}
-    done = await fs.restore(folder, revision=revision)
+    done = await fs.snapshots.restore(folder, revision=revision)
     assert done.failed.keys() == {f"{folder}/{name}" for name in [*busy, "rotated.1", "archive", "archive/log"]}
     assert done.failed[f"{folder}/busy"] == f"its version at revision {revision} was pruned from the history"
     files = [one.path async for one in fs.list(folder, recursive=True) if one.type == "file"]
@@ -86,7 +86,7 @@ async def test_restore_takes_no_later_contents_out_of_the_trash(fs: AsyncClient,
     for name in ("deleted", "replaced"):
         await fs.remove(f"{folder}/{name}", recursive=True)
 
-    done = await fs.restore(folder, revision=revision)
+    done = await fs.snapshots.restore(folder, revision=revision)
     assert done.failed.keys() == {f"{folder}/{name}" for name in busy}
     files = [one.path async for one in fs.list(folder, recursive=True) if one.type == "file"]
     contents = {path.removeprefix(f"{folder}/"): await fs.read(path) for path in files}
@@ -98,14 +98,14 @@ async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncC
     good = await tree_of(fs, folder)
     await fs.remove(f"{folder}/c")
     await write_all(fs, folder, {"a": b"", "b": b"123456", "z": b"1234"})
-    await fs.set_quota(folder, files_max=3, bytes_max=9)
+    await fs.admin.quotas.set(folder, files_max=3, bytes_max=9)
     with pytest.raises(
         QuotaExceeded, match=rf"^the quota.* repeat it with revision {revision}.* before-restore-"
     ) as caught:
-        await fs.restore(folder, revision=revision)
+        await fs.snapshots.restore(folder, revision=revision)
     assert caught.value.outcome == "unknown"
-    await fs.set_quota(folder, files_max=3, bytes_max=10)
-    assert (await fs.restore(folder, revision=revision)).restored == [f"{folder}/c"]
+    await fs.admin.quotas.set(folder, files_max=3, bytes_max=10)
+    assert (await fs.snapshots.restore(folder, revision=revision)).restored == [f"{folder}/c"]
     assert await tree_of(fs, folder) == good
 
 
@@ -113,13 +113,16 @@ async def test_deleted_and_renamed_directories_get_their_quotas_back(fs: AsyncCl
     revision = await write_all(fs, folder, {"deleted/team/x": b"1", "renamed/team/x": b"2"})
     good = await tree_of(fs, folder)
     for name in ("deleted", "renamed"):
-        await fs.set_quota(f"{folder}/{name}/team", files_max=5)
+        await fs.admin.quotas.set(f"{folder}/{name}/team", files_max=5)
         await fs.write(f"{folder}/{name}/team/y", b"")
     await fs.remove(f"{folder}/deleted", recursive=True)
     await fs.rename(f"{folder}/renamed", f"{folder}/other")
-    await fs.restore(folder, revision=revision)
+    await fs.snapshots.restore(folder, revision=revision)
     assert await tree_of(fs, folder) == good
-    assert [(await fs.quota(f"{folder}/{name}/team")).files_max for name in ("deleted", "renamed")] == [5, 5]
+    assert [(await fs.admin.quotas.show(f"{folder}/{name}/team")).files_max for name in ("deleted", "renamed")] == [
+        5,
+        5,
+    ]
 
 
 async def test_restore_works_under_object_lock_and_reports_what_it_cannot_remove(fs: AsyncClient, folder: str) -> None:
@@ -128,9 +131,9 @@ async def test_restore_works_under_object_lock_and_reports_what_it_cannot_remove
     await fs.remove(f"{folder}/a/gone", recursive=True)
     for name in ("a", "new"):
         await fs.mkdir(f"{folder}/{name}", exist_ok=True)
-        await fs.set_object_lock_config(f"{folder}/{name}", "compliance", days=1)
+        await fs.admin.retention.enable(f"{folder}/{name}", "compliance", days=1)
     await write_all(fs, folder, dict.fromkeys(["a/x", "a/added/x", "new/x", "z"], b"bad"))
-    done = await fs.restore(folder, revision=revision)
+    done = await fs.snapshots.restore(folder, revision=revision)
     assert list(done.failed) == [f"{folder}/new"]
     assert await tree_of(fs, f"{folder}/a") == good
     assert [one.name async for one in fs.list(folder)] == ["a", "new"]
@@ -146,17 +149,17 @@ async def test_restore_needs_no_limit_on_the_number_of_changes(fs: AsyncClient, 
     await fs.remove(folder, recursive=True)
     for name in ("a", "b"):
         await fs.mkdir(f"{folder}/{name}", parents=True)
-    assert len((await fs.restore(folder, revision=revision)).restored) == count + 2
-    assert (await fs.quota(folder)).files == count + 2
+    assert len((await fs.snapshots.restore(folder, revision=revision)).restored) == count + 2
+    assert (await fs.admin.quotas.show(folder)).files == count + 2
 
 
 async def test_restore_without_a_state_to_restore_changes_nothing(fs: AsyncClient, folder: str) -> None:
     earlier = await fs.revision()
     revision = await write_all(fs, folder, {"x": b""})
     with pytest.raises(NotFound, match="did not exist at revision"):
-        await fs.restore(folder, revision=earlier)
+        await fs.snapshots.restore(folder, revision=earlier)
     with pytest.raises(InvalidRequest, match=f"revision.*{revision + 1000}"):
-        await fs.restore(folder, revision=revision + 1000)
+        await fs.snapshots.restore(folder, revision=revision + 1000)
     with pytest.raises(InvalidRequest, match="revision or at"):
-        await fs.restore(folder)
+        await fs.snapshots.restore(folder)
     assert await fs.revision() == revision

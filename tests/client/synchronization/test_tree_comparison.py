@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
-from raftfs import AsyncClient, Transaction
+from raftfs import AsyncClient
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import (
     RemoteTree,
@@ -53,14 +53,13 @@ async def stream(selected: Iterable[str]) -> AsyncIterator[Item]:
 
 async def replace_tree(fs: AsyncClient, top: str, tree: Tree) -> RemoteTree:
     await fs.mkdir(top, parents=True, exist_ok=True)
-    changes = Transaction()
-    changes.remove(top, recursive=True)
-    for path, content in tree.items():
-        if content is None:
-            changes.mkdir(path)
-        else:
-            changes.write(path, content)
-    await fs.commit(changes)
+    async with fs.transaction() as changes:
+        changes.remove(top, recursive=True)
+        for path, content in tree.items():
+            if content is None:
+                changes.mkdir(path)
+            else:
+                changes.write(path, content)
     return RemoteTree(fs, await fs.revision())
 
 

@@ -35,7 +35,7 @@ async def test_changes_propagate_in_both_directions(fs: AsyncClient, folder: str
     (here / "a").write_text("a")
     (here / "sub" / "empty").mkdir(parents=True)
     await fs.write(f"{folder}/there/b", b"b", parents=True)
-    first = await fs.sync_both(here, folder)
+    first = await fs.sync.both(here, folder)
     assert (first.sent, first.fetched, first.unchanged) == (["a"], ["there/b"], 0)
     assert read(here) == {"a": "a", "sub": None, "sub/empty": None, "there": None, "there/b": "b"}
     assert await fs.isdir(f"{folder}/sub/empty")
@@ -45,8 +45,8 @@ async def test_changes_propagate_in_both_directions(fs: AsyncClient, folder: str
     (here / "there" / "b").chmod(0o755)
     await fs.write(f"{folder}/new", b"new")
     await fs.remove(f"{folder}/sub", recursive=True)
-    planned = await fs.sync_both(here, folder, dry_run=True)
-    done = await fs.sync_both(here, folder)
+    planned = await fs.sync.both(here, folder, dry_run=True)
+    done = await fs.sync.both(here, folder)
     assert done == planned
     assert (done.sent, done.fetched) == (["there/b"], ["new"])
     assert (done.removed_there, done.removed_here) == (["a"], ["sub", "sub/empty"])
@@ -54,7 +54,7 @@ async def test_changes_propagate_in_both_directions(fs: AsyncClient, folder: str
     assert await fs.read(f"{folder}/there/b") == b"B"
     (record,) = (path for path in (tmp_path / "state" / "raftfs" / "syncs").iterdir() if not path.suffix)
     record.write_bytes(b"")  # as after a power cut
-    last = await fs.sync_both(here, folder)
+    last = await fs.sync.both(here, folder)
     assert (last.sent, last.fetched, last.removed_here, last.removed_there, last.unchanged) == ([], [], [], [], 2)
 
 
@@ -62,10 +62,10 @@ async def test_conflicting_edits_keep_both_versions(fs: AsyncClient, folder: str
     (tmp_path / "here").mkdir()
     file = tmp_path / "here" / "plan.txt"
     file.write_text("old")
-    await fs.sync_both(tmp_path / "here", folder)
+    await fs.sync.both(tmp_path / "here", folder)
     file.write_text("of this machine")
     await fs.write(f"{folder}/plan.txt", b"of the store")
-    done = await fs.sync_both(tmp_path / "here", folder)
+    done = await fs.sync.both(tmp_path / "here", folder)
     (new,) = done.renamed.values()
     assert new.startswith("plan (")
     assert new.endswith(").txt")
@@ -79,12 +79,12 @@ async def test_edit_wins_over_a_deletion_on_the_other_side(fs: AsyncClient, fold
     here.mkdir()
     (here / "a").write_text("a")
     (here / "b").write_text("b")
-    await fs.sync_both(here, folder)
+    await fs.sync.both(here, folder)
     (here / "a").unlink()
     await fs.write(f"{folder}/a", b"A")
     (here / "b").write_text("B")
     await fs.remove(f"{folder}/b")
-    await fs.sync_both(here, folder)
+    await fs.sync.both(here, folder)
     assert read(here) == {"a": "A", "b": "B"}
     assert await fs.read(f"{folder}/b") == b"B"
 
@@ -96,7 +96,7 @@ async def test_files_changed_during_a_run_are_deferred_to_the_next_run(
     here.mkdir()
     for name in ("fetched", "gone", "sent"):
         await fs.write(f"{folder}/{name}", b"old", parents=True)
-    await fs.sync_both(here, folder)
+    await fs.sync.both(here, folder)
     for name in ("new", "sent", "gone"):
         (here / name).write_text("changed here")
     await fs.write(f"{folder}/fetched", b"changed there")
@@ -109,13 +109,13 @@ async def test_files_changed_during_a_run_are_deferred_to_the_next_run(
             blocking.write(f"{folder}/new", b"another machine")
             blocking.write(f"{folder}/sent", b"another machine")
 
-    done = await fs.sync_both(here, folder, progress=write_concurrently, on_error=lambda *_: None)
+    done = await fs.sync.both(here, folder, progress=write_concurrently, on_error=lambda *_: None)
     assert (done.late, done.sent, done.fetched) == (["fetched", "gone", "new", "sent"], [], [])
     assert read(here) == {"fetched": "a program", "new": "changed here", "sent": "changed here"}
     assert {name: await fs.read(f"{folder}/{name}") for name in ("fetched", "new", "sent")} == {
         "fetched": b"changed there", "new": b"another machine", "sent": b"another machine"
     }  # fmt: skip
-    assert [*(await fs.sync_both(here, folder)).renamed] == ["fetched", "new", "sent"]
+    assert [*(await fs.sync.both(here, folder)).renamed] == ["fetched", "new", "sent"]
 
 
 async def test_files_below_an_unreadable_directory_are_not_treated_as_deleted(
@@ -126,14 +126,14 @@ async def test_files_below_an_unreadable_directory_are_not_treated_as_deleted(
     (here / "sub" / "empty").mkdir(parents=True)
     (here / "sub" / "a").write_text("a")
     (here / "b").write_text("b")
-    await fs.sync_both(here, folder)
+    await fs.sync.both(here, folder)
     (here / "sub").rename(tmp_path / "sub")
     (here / "sub").symlink_to("sub")
-    done = await fs.sync_both(here, folder, on_error=lambda path, _: failed.append(path))
+    done = await fs.sync.both(here, folder, on_error=lambda path, _: failed.append(path))
     assert (done.removed_there, done.removed_here, failed) == ([], [], [here / "sub"])
     (here / "sub").unlink()
     (tmp_path / "sub").rename(here / "sub")
-    again = await fs.sync_both(here, folder)
+    again = await fs.sync.both(here, folder)
     assert (again.sent, again.fetched, again.removed_there, again.unchanged) == ([], [], [], 2)
 
 
@@ -142,10 +142,10 @@ async def test_emptied_local_directory_deletes_nothing_in_the_store(
 ) -> None:
     (tmp_path / "here").mkdir()
     (tmp_path / "here" / "a").write_text("a")
-    await fs.sync_both(tmp_path / "here", folder)
+    await fs.sync.both(tmp_path / "here", folder)
     (tmp_path / "here" / "a").unlink()
     with pytest.raises(errors.InvalidRequest, match="not mounted"):
-        await fs.sync_both(tmp_path / "here", folder)
+        await fs.sync.both(tmp_path / "here", folder)
     assert await fs.exists(f"{folder}/a")
 
 
@@ -198,9 +198,9 @@ async def test_two_machines_and_the_store_converge_after_random_changes(
                 text = f"{next(numbers)}"
                 path.write_text(text)
                 alive.add(text)
-        await fs.sync_both(rng.choice(machines), folder)
+        await fs.sync.both(rng.choice(machines), folder)
     for top in (*machines, *machines, *machines):
-        await fs.sync_both(top, folder)
+        await fs.sync.both(top, folder)
     one, two = map(read, machines)
     assert one == two
     texts = {text for text in one.values() if text not in (None, "same")}
@@ -218,13 +218,13 @@ async def test_a_file_and_a_directory_replace_each_other(fs: AsyncClient, folder
     for name in ("a/x", "b", "stays"):
         (one / name).write_text(name)
     for top in (one, two):
-        await fs.sync_both(top, folder)
+        await fs.sync.both(top, folder)
     shutil.rmtree(one / "a")
     (one / "a").write_text("a file now")
     (one / "b").unlink()
     (one / "b" / "y").mkdir(parents=True)
     for top in (one, two):
-        await fs.sync_both(top, folder)
+        await fs.sync.both(top, folder)
     assert read(one) == read(two) == {"a": "a file now", "b": None, "b/y": None, "stays": "stays"}
 
 
@@ -233,7 +233,7 @@ async def test_clearing_the_executable_bit_is_propagated_to_the_store(
 ) -> None:
     (tmp_path / "here").mkdir()
     script = tmp_path / "here" / "script"
-    for sync in (fs.sync_both, fs.sync_put):
+    for sync in (fs.sync.both, fs.sync.put):
         for mode in (0o755, 0o644):
             script.write_text(f"{sync.__name__} {mode}")
             script.chmod(mode)

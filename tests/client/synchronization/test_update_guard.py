@@ -42,21 +42,21 @@ def test_update_keeps_files_that_are_written_during_the_run(
     large = bytes(limits.CLIENT_COMPARED_BYTES_MIN)
     write_tree(source, dict.fromkeys(EXPECTED, b"source") | {"a-first": large, "large": large}, 2_000)
     write_tree(target, dict.fromkeys(["a-first", "changed", "large", "untouched"], b"old"), 1_000)
-    blocking.sync_put(source, f"{folder}/source")
+    blocking.sync.put(source, f"{folder}/source")
     with Client(other_url if "another" in direction else blocking.options.endpoints[0]) as store:
-        store.sync_put(target, f"{folder}/target")
+        store.sync.put(target, f"{folder}/target")
         edit = edit_on_first_progress(lambda name: store.write(f"{folder}/target/{name}", b"edited"))
         if direction == "put":
-            done = blocking.sync_put(source, f"{folder}/target", update=True, progress=edit, concurrency=1)
+            done = blocking.sync.put(source, f"{folder}/target", update=True, progress=edit, concurrency=1)
         elif direction == "get":
             edit = edit_on_first_progress(lambda name: (target / name).write_bytes(b"edited"))
-            done = blocking.sync_get(f"{folder}/source", target, update=True, progress=edit, concurrency=1)
+            done = blocking.sync.get(f"{folder}/source", target, update=True, progress=edit, concurrency=1)
         else:
-            done = blocking.sync_copy(
+            done = blocking.sync.copy(
                 f"{folder}/source", f"{folder}/target", to=store, update=True, progress=edit, concurrency=1
             )
         if direction != "get":
-            store.sync_get(f"{folder}/target", target)
+            store.sync.get(f"{folder}/target", target)
     assert {path.name: path.read_bytes() for path in target.iterdir()} == EXPECTED | {"a-first": large}
     assert done.newer == LATE
     assert done.changed == ["a-first", "untouched"]

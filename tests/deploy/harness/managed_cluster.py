@@ -139,7 +139,7 @@ class ManagedCluster:
     async def wait_healthy(self) -> None:
         """Wait until every member is a voter and has all data that existed at the call. Other writes may continue."""
         async with self.connect() as client:
-            status = await client.cluster_wait(timeout=SETTLE_S_MAX)
+            status = await client.admin.cluster.wait(timeout=SETTLE_S_MAX)
         if found := {member.id for member in status.members} ^ set(self.members):
             raise CheckFailed(
                 f"these should be members and are none, or are and should not: {', '.join(sorted(found))}"

@@ -48,7 +48,7 @@ async def _use_s3(trial: Scenario, name: str) -> None:
         if response.status != 200:
             raise CheckFailed(f"the S3 endpoint is not ready: {await response.text()}")
     async with site.connect() as client:
-        secret = await client.token_create(name, [f"writer:/{name}"], s3=True)
+        secret = await client.admin.tokens.create(name, [f"writer:/{name}"], s3=True)
         s3 = boto3.client(
             "s3", endpoint_url=url, region_name="us-east-1", verify=str(site.trust.bundle), aws_access_key_id=name,
             aws_secret_access_key=secret, config=Config(proxies={}),

@@ -79,7 +79,7 @@ async def move_member(trial: Scenario) -> None:
     backup_phases.expect_output(recap, "Run move_node.yml to move it")
     await site.play("move_node.yml", hosts={moved: {"raftfs_address": _NEW_ADDRESS}})
     async with site.connect() as client:
-        peers = {member.id: member.peer for member in (await client.cluster_status()).members}
+        peers = {member.id: member.peer for member in (await client.admin.cluster.status()).members}
     if peers[moved] != f"{_NEW_ADDRESS}:7411":
         raise CheckFailed(f"{moved} has moved to {_NEW_ADDRESS}, and the cluster knows {peers}")
     await trial.wait_for_writes()
@@ -102,7 +102,7 @@ async def grow_and_shrink(trial: Scenario) -> None:
     await site.wait_healthy()
     large = {f"/large/{number}": random.randbytes(_LARGE_BYTES) for number in range(6)}
     async with site.connect() as client:
-        await client.cluster_place(copies=3)
+        await client.admin.cluster.place(copies=3)
         for path, data in large.items():
             await client.write(path, data, parents=True)
     await site.wait_healthy()

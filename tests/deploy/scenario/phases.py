@@ -95,7 +95,10 @@ async def first_deploy(trial: Scenario) -> None:
     trial.site.variables |= WORKER_VARIABLES
     await trial.site.play_example(trial.example, **APPLY_VARIABLES, **WORKER_VARIABLES)
     async with trial.site.connect() as client:
-        if await client.token_s3_secret("my_app") != APP_SECRET or not (await client.lifecycle("/logs")).rules:
+        if (
+            await client.admin.tokens.s3_secret("my_app") != APP_SECRET
+            or not (await client.admin.lifecycle.show("/logs")).rules
+        ):
             raise CheckFailed("the apply file was not applied")
     await workers_phase.check_workers_and_local_reads(trial)
     await trial.start_traffic()

@@ -55,7 +55,7 @@ async def cluster_lifecycle(trial: Scenario) -> None:
     await site.play("add_node.yml", members=[*_FIRST, *_MORE])
     site.members += _MORE
     async with site.connect() as client:
-        await client.cluster_place(copies=3)
+        await client.admin.cluster.place(copies=3)
     await site.wait_healthy()
 
     await asyncio.to_thread(site.machine("l2").cut_power)
@@ -93,7 +93,7 @@ async def _lose_half(site: ManagedCluster) -> None:
     await site.play("add_node.yml", members=[best, other])
     site.members.append(other)
     async with site.connect() as client:
-        await client.cluster_place(copies=2, without=[])
+        await client.admin.cluster.place(copies=2, without=[])
 
 
 async def _check_files_and_replicas(site: ManagedCluster, files: dict[str, bytes]) -> None:

@@ -143,7 +143,7 @@ class PhaseRunner:
         """Start the clients, with a token that has only the writer role. ``connect`` takes a token, and defaults to the
         administrator's."""
         async with connect() as administrator:
-            token = await administrator.token_create("clients", ["writer:/"])
+            token = await administrator.admin.tokens.create("clients", ["writer:/"])
         cluster.headers["Authorization"] = f"Bearer {token}"
         self.traffic = Traffic(cluster, self.report.seed, lambda: connect(token))
         await self.traffic.start()

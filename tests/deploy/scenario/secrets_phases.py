@@ -72,10 +72,10 @@ async def lost_secrets(trial: Scenario) -> None:
     await use_all_interfaces(trial, "new-secrets")
     for name in ("root", "s3-f1", "webdav-f1", "prometheus"):
         async with site.connect(f"@{site.trust.folder / name}.token") as client:
-            await client.cluster_status()
+            await client.admin.cluster.status()
         async with site.connect(f"@{old / name}.token") as client:
             try:
-                await client.cluster_status()
+                await client.admin.cluster.status()
             except Unauthorized:
                 continue
         raise CheckFailed(f"the lost token {name} is still accepted")
@@ -98,7 +98,7 @@ async def expired_certificates(trial: Scenario) -> None:
     await asyncio.gather(*(site.run(name, "systemctl restart raftfs-node") for name in site.members))
     async with site.connect_to(site.cluster.urls[site.members[0]]) as client:
         try:
-            await client.cluster_status()
+            await client.admin.cluster.status()
         except NotTrusted as error:
             if "expired" not in str(error):
                 raise

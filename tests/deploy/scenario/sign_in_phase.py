@@ -61,7 +61,7 @@ async def single_sign_on(trial: Scenario) -> None:
     if left := await site.run("n1", "ls /etc/raftfs | grep provider-", check=False):
         raise CheckFailed(f"the files of a removed provider remain: {left}")
     async with site.connect() as client:
-        await client.binding_delete("staff")  # or the doctor would report a binding without a provider
+        await client.admin.bindings.delete("staff")  # or the doctor would report a binding without a provider
     await trial.wait_for_writes()
 
 

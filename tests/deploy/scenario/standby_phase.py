@@ -122,7 +122,7 @@ async def _fail_back(trial: Scenario, first: ManagedCluster, second: ManagedClus
 async def _create_token(site: ManagedCluster, name: str, grant: str) -> Path:
     file = site.trust.folder / f"{name}.token"
     async with site.connect() as client:
-        file.write_text(await client.token_create(name, [grant]))
+        file.write_text(await client.admin.tokens.create(name, [grant]))
     return file
 
 

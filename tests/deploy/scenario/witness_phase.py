@@ -59,7 +59,7 @@ class _Steps:
     async def deploy(self, trial: Scenario) -> None:
         await trial.site.play_example(trial.example, raftfs_node_settings=_SETTINGS)
         async with trial.site.connect() as client:
-            report = await client.cluster_placement()
+            report = await client.admin.cluster.placement()
         if report.copies != 2 or report.witness is None or report.witness.id != _WITNESS:
             raise CheckFailed(f"the placement after site.yml is {report}")
         await trial.start_traffic()
@@ -72,15 +72,15 @@ class _Steps:
 
     async def hand_over(self, trial: Scenario) -> None:
         async with trial.site.connect() as client:
-            term = (await client.cluster_status()).term
-            await client.cluster_transfer(_WITNESS)
+            term = (await client.admin.cluster.status()).term
+            await client.admin.cluster.transfer(_WITNESS)
 
             async def has_handed_over() -> bool:
-                status = await client.cluster_status()
+                status = await client.admin.cluster.status()
                 return status.term > term and status.leader is not None and status.leader.id != _WITNESS
 
             await trial.wait_until("the witness has led, and a data node leads again", has_handed_over)
-            await client.cluster_transfer(_LOST)  # so that the next step loses the leader
+            await client.admin.cluster.transfer(_LOST)  # so that the next step loses the leader
 
     async def lose_data_node(self, trial: Scenario) -> None:
         """Each large file is stored on the survivor and the witness, until the witness is full."""

@@ -87,7 +87,7 @@ class Release:
         """Wait until exactly ``members`` vote, have all data that existed at the call, and have ready pods."""
         await self._kubernetes.wait_ready(*self.members)
         async with self.connect() as client:
-            found = sorted(member.id for member in (await client.cluster_wait(timeout=SETTLE_S_MAX)).members)
+            found = sorted(member.id for member in (await client.admin.cluster.wait(timeout=SETTLE_S_MAX)).members)
         expect(found == self.members, f"the members are {found}, not {self.members}")
 
     async def data_directory(self, member: str) -> Path:

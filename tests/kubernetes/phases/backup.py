@@ -172,13 +172,13 @@ async def _write_contents(scenario: KubernetesScenario, volume: str) -> _Origina
     async with scenario.release.connect() as admin:
         await admin.write(f"/volumes/{volume}/log", b"original\n")
         await admin.mkdir(f"/{_BUCKET}")
-        await admin.set_bucket(_BUCKET, versioning="Enabled", tags={"team": "legal"})
+        await admin.buckets.set(_BUCKET, versioning="Enabled", tags={"team": "legal"})
         for content in (b"first", b"second"):
             await admin.write(f"/{_BUCKET}/report", content)
         await admin.write(f"/{_BUCKET}/deleted", b"chunks" * 500_000)
         await admin.remove(f"/{_BUCKET}/deleted")
-        token = await admin.token_create("auditor", [f"reader:/{_BUCKET}"])
-        s3_secret = await admin.token_create("archivist", [f"reader:/{_BUCKET}"], s3=True)
+        token = await admin.admin.tokens.create("auditor", [f"reader:/{_BUCKET}"])
+        s3_secret = await admin.admin.tokens.create("archivist", [f"reader:/{_BUCKET}"], s3=True)
         bucket = await _describe_bucket(admin)
     credentials = f"archivist:{s3_secret}"
     listing = await _s3(scenario.kubernetes, scenario.release, credentials, f"/{_BUCKET}?prefix=report&versions=")
@@ -188,7 +188,7 @@ async def _write_contents(scenario: KubernetesScenario, volume: str) -> _Origina
 
 async def _describe_bucket(admin: AsyncClient) -> list[object]:
     """Return the bucket's settings, and the ID, time and content of each version."""
-    bucket = await admin.bucket(_BUCKET)
+    bucket = await admin.buckets.show(_BUCKET)
     found: list[object] = [bucket.versioning, bucket.tags, bucket.history_policy]
     async for history in export_versions(admin, f"/{_BUCKET}", chunks=True):
         for version in history.versions:

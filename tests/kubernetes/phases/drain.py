@@ -78,7 +78,7 @@ async def _move_to_second_node(scenario: KubernetesScenario, application: Kubern
     await kubernetes.kubectl("uncordon", node.NAME)
     await scenario.expect_recovery()
     async with scenario.release.connect() as admin:
-        await admin.cluster_transfer(member)
+        await admin.admin.cluster.transfer(member)
 
 
 async def _wait_for_worker(scenario: KubernetesScenario, application: Kubernetes, node_name: str) -> str:

@@ -48,8 +48,10 @@ async def existing_bucket(scenario: KubernetesScenario) -> None:
     await scenario.release.upgrade({"csi.existingDirectories": []})
     async with scenario.release.connect() as admin:
         expect(await admin.read("/uploads/photos/dog") == b"from a pod", "deleting the volumes has changed the bucket")
-        expect((await admin.quota("/uploads")).bytes_max is None, "the bucket has got a quota")
-        left = [token.name for token in await admin.token_list() if token.name.startswith("kubernetes-directory-")]
+        expect((await admin.admin.quotas.show("/uploads")).bytes_max is None, "the bucket has got a quota")
+        left = [
+            token.name for token in await admin.admin.tokens.list() if token.name.startswith("kubernetes-directory-")
+        ]
         expect(not left, f"removed entries have kept their tokens: {left}")
         await admin.remove("/uploads/photos", recursive=True)
 

@@ -65,7 +65,7 @@ class Tenant:
     async def can_list(self, token: str, volume: str) -> bool:
         async with AsyncClient.from_options(replace(self.admin.options, token=token, cert=None, key=None)) as client:
             try:
-                await client.quota(f"/volumes/{volume}")
+                await client.admin.quotas.show(f"/volumes/{volume}")
             except (errors.Forbidden, errors.Unauthorized):
                 return False
             return True
@@ -74,7 +74,7 @@ class Tenant:
         """Return the directories, tokens and Secrets that these volumes still have."""
         secrets = await Kubernetes(self.kubernetes.folder, _TOKENS_NAMESPACE).list("secrets")
         found = [f"Secret {one['metadata']['name']}" for one in secrets]
-        found += [f"token {one.name}" for one in await self.admin.token_list()]
+        found += [f"token {one.name}" for one in await self.admin.admin.tokens.list()]
         found += [one.path for top in ("/volumes", "/volumes/.claims") async for one in self.admin.list(top)]
         return [one for one in found if any(volume in one for volume in volumes)]
 
@@ -184,12 +184,14 @@ async def _audit(shop: Tenant, volume: str) -> None:
     (lost,) = await shop.bind(claim("lost"))
     old_token = await shop.token(volume)
     await shop.admin.remove(f"/volumes/{lost}", recursive=True)
-    await shop.admin.set_quota(f"/volumes/{volume}")
-    await shop.admin.token_revoke(next(one.name for one in await shop.admin.token_list() if volume in one.name))
+    await shop.admin.admin.quotas.set(f"/volumes/{volume}")
+    await shop.admin.admin.tokens.revoke(
+        next(one.name for one in await shop.admin.admin.tokens.list() if volume in one.name)
+    )
     await shop.restart_provisioner()
     await shop.wait_for_event("lost", "from a backup")
     await shop.wait_for_event("uploads", "has been replaced")
-    expect((await shop.admin.quota(f"/volumes/{volume}")).bytes_max == 2**20, "the quota was not restored")
+    expect((await shop.admin.admin.quotas.show(f"/volumes/{volume}")).bytes_max == 2**20, "the quota was not restored")
     expect(await shop.can_list(await shop.token(volume), volume), "the new token is rejected")
     expect(not await shop.can_list(old_token, volume), "a revoked token is valid again")
     expect(not await shop.admin.exists(f"/volumes/{lost}"), "an empty volume has replaced a lost one")

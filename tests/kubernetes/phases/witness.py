@@ -145,7 +145,7 @@ async def _convert(scenario: KubernetesScenario) -> None:
 
 async def _expect_placement(scenario: KubernetesScenario, copies: int, witness_id: str | None) -> None:
     async with scenario.release.connect() as client:
-        report = await client.cluster_placement()
+        report = await client.admin.cluster.placement()
     found = report.witness.id if report.witness else None
     expect((report.copies, found) == (copies, witness_id), f"the placement is {report}")
 

@@ -9,6 +9,7 @@ from multidict import CIMultiDict
 
 from raftfs.common.http import HttpApp, Request, RequestBody, Response
 from raftfs.common.http.dispatcher import RequestDispatcher
+from raftfs.server.service.caller import CallerScope
 from tests.support.raw_http import RawResponse
 
 
@@ -40,7 +41,8 @@ class ApiDriver:
             sent.setdefault("Content-Type", "application/json")
         body, writer = body or b"", _RecordingWriter()
         request = Request(method, target, sent, RequestBody(len(body), data=body), timeout_s=self._app.deadline_s)
-        await self._dispatcher.dispatch(request, writer)
+        with CallerScope(None):  # like a request from a socket
+            await self._dispatcher.dispatch(request, writer)
         return writer.recorded
 
     async def __call__(self, method: str, target: str, body: Any = b"", **headers: str) -> tuple[int, Any]:

@@ -8,11 +8,13 @@ import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
+from tests.support.empty_state import create_state_if_missing
 
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
     """A single-node cluster."""
+    create_state_if_missing(tmp_path / "n1" / "state.db")
     async with InProcessCluster(tmp_path, nodes=1) as cluster:
         yield cluster
 

@@ -30,8 +30,8 @@ from raftfs.common.protocol.multiplexing_protocol import (
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
-from tests.server.api.test_fast_path import CountingFastPath, exchange, requires_fast_path, server_pair
-from tests.server.frontend.test_fast_path import counting_frontend, warm_up_fast_path
+from tests.server.api.fast_path_servers import CountingFastPath, exchange, requires_fast_path, server_pair
+from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 from tests.support.raw_http import request
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send

@@ -25,7 +25,7 @@ async def test_usage_is_measured_in_an_older_data_format(tmp_path: Path, version
 
 async def test_each_member_counts_only_the_replicas_that_it_stores(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=3) as cluster, AsyncClient(cluster.urls) as fs:
-        await fs.cluster_place(copies=2, witness="n3")
+        await fs.admin.cluster.place(copies=2, witness="n3")
         await fs.write("/f", os.urandom(100_000), ack="all")
         members = await fs.admin.cluster.usage()
     assert [use.bytes for member in members for use in member.uses if use.kind == "files"] == [100_000, 100_000, 0]

@@ -25,8 +25,8 @@ from raftfs.errors import AlreadyExists, ObjectLockNotEnabled, Unavailable
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import ObjectLockRequest
 from raftfs.server.api.fast_path import _parse_put_headers
-from tests.server.api.test_fast_path import requires_fast_path, server_pair
-from tests.server.frontend.test_fast_path import counting_frontend, warm_up_fast_path
+from tests.server.api.fast_path_servers import requires_fast_path, server_pair
+from tests.server.frontend.fast_path_frontend import counting_frontend, warm_up_fast_path
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH, ROOT
 
@@ -164,8 +164,8 @@ async def test_frames_are_authorized_limited_and_audited(tmp_path: Path, caplog:
     caplog.set_level(logging.INFO, "raftfs.audit")
     async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster, connected(cluster.urls[0]) as connection:
         async with AsyncClient(cluster.urls[0], token=ROOT) as fs:
-            writer = await fs.token_create("writer", grants=["writer:/mine"])
-            slow = await fs.token_create("slow", grants=["writer:/"], requests_per_s=1)
+            writer = await fs.admin.tokens.create("writer", grants=["writer:/mine"])
+            slow = await fs.admin.tokens.create("slow", grants=["writer:/"], requests_per_s=1)
             await fs.mkdir("/mine")
         keys = map(str, itertools.count())
 

@@ -11,7 +11,7 @@ import pytest
 from raftfs import limits
 from raftfs.common.disk.space import Space, Volume
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from tests.server.chunks.test_store import DATA, DIGEST, GRACE_S, Clock, chunk_file, collect, system_calls
+from tests.server.chunks.store_probes import DATA, DIGEST, GRACE_S, Clock, chunk_file, collect, system_calls
 
 
 @pytest.fixture

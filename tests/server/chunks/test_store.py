@@ -7,11 +7,10 @@ import resource
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import repeat
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -19,21 +18,8 @@ from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.errors import DigestMismatch, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, GarbageCollectionReport, hash_chunk
+from tests.server.chunks.store_probes import DATA, DIGEST, GRACE_S, Clock, chunk_file, collect, system_calls
 from tests.support.host_resources import skip_unsupported
-
-DATA = os.urandom(100_000)
-DIGEST = hash_chunk(DATA)
-GRACE_S = 100.0
-
-
-class Clock:
-    """A clock that the test advances manually."""
-
-    def __init__(self) -> None:
-        self.now_s = 1_000_000.0
-
-    def __call__(self) -> float:
-        return self.now_s
 
 
 @pytest.fixture
@@ -46,27 +32,12 @@ def store(tmp_path: Path, clock: Clock) -> ChunkStore:
     return ChunkStore(tmp_path / "chunks", clock=clock)
 
 
-def chunk_file(store_root: Path, digest: bytes) -> Path:
-    return store_root / "chunks" / digest.hex()[:2] / digest.hex()
-
-
 def count_quarantined(store_root: Path) -> int:
     return len(list((store_root / "chunks" / "quarantine").iterdir()))
 
 
 def never(digest: bytes) -> bool:
     return False
-
-
-def collect(
-    store: ChunkStore,
-    *referenced: bytes,
-    grace_s: float = GRACE_S,
-    is_referenced: Callable[[bytes], bool] | None = None,
-) -> GarbageCollectionReport:
-    """Run a collection now, with a state that references only ``referenced``."""
-    store.report_unreferenced(set(store.digests()) - set(referenced))
-    return store.collect(is_referenced or referenced.__contains__, store.clock() - grace_s)
 
 
 def test_get_returns_what_put_stored(store: ChunkStore, tmp_path: Path) -> None:
@@ -95,23 +66,6 @@ def test_wrong_digest_is_rejected_and_leaves_no_file(store: ChunkStore, tmp_path
         store.put(hash_chunk(b"other"), DATA)
     assert not list(store.digests())
     assert list((tmp_path / "chunks" / "tmp").iterdir()) == []
-
-
-def system_calls(work: Callable[[], object]) -> list[str]:
-    """Return the durability-related system calls of ``work`` in order. They are observed, not mocked."""
-    calls: list[str] = []
-    watched = {os.pwrite: "write", os.fdatasync: "fdatasync", os.replace: "rename", os.fsync: "fsync"}
-
-    def watch(frame: object, event: str, function: Any) -> None:
-        if event == "c_call" and function in watched:
-            calls.append(watched[function])
-
-    sys.setprofile(watch)
-    try:
-        work()
-    finally:
-        sys.setprofile(None)
-    return calls
 
 
 def test_put_fsyncs_the_data_and_then_the_name_before_returning(store: ChunkStore) -> None:

@@ -10,6 +10,7 @@ import pytest
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
+from tests.support.empty_state import create_state_if_missing
 from tests.support.ports import free_address
 
 OpenFrontend = Callable[..., AbstractAsyncContextManager[Frontend]]
@@ -18,6 +19,8 @@ OpenFrontend = Callable[..., AbstractAsyncContextManager[Frontend]]
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
     """A three-node cluster whose leader is n1."""
+    for name in ("n1", "n2", "n3"):
+        create_state_if_missing(tmp_path / name / "state.db")
     async with InProcessCluster(tmp_path, nodes=3) as cluster:
         yield cluster
 

@@ -38,7 +38,7 @@ async def test_watch_streams_server_sent_events_and_honours_last_event_id(
         async with http.get(f"{url}/v1/watch?prefix=/a") as response:
             assert (response.status, response.content_type) == (200, "text/event-stream")
             (begin,) = await read_sse_blocks(response, 1)
-            timeline = (await fs.bookmark()).timeline
+            timeline = (await fs.history.bookmark()).timeline
             assert begin.pop("timeline") == timeline
             assert begin == {"retry": "500", "event": "begin", "id": "1", "data": '{"revision":1}'}
             await fs.write("/elsewhere", b"")
@@ -47,7 +47,7 @@ async def test_watch_streams_server_sent_events_and_honours_last_event_id(
         assert event["id"] == "3"
         data = json.loads(event["data"])
         assert data.pop("time_ms") > 0
-        assert data.pop("timeline") == (await fs.bookmark()).timeline
+        assert data.pop("timeline") == (await fs.history.bookmark()).timeline
         change: dict[str, Any] = {"change": "renamed", "path": "/a/c", "from": "/a/b/ü\n", "replaced": False}
         assert data == {"revision": 3, "changes": [{**change, "type": "file", "size": 2, "revision": 1}]}
         # On a reconnection, Last-Event-ID overrides the original query.
@@ -137,4 +137,6 @@ async def test_idle_watch_stays_open_and_advances_its_revision(url: str, http: a
         await read_sse_blocks(response, 1)
         await fs.write("/elsewhere", b"")
         async with asyncio.timeout(WATCH_HEARTBEAT_S * 10):
-            assert await read_sse_blocks(response, 1) == [{"id": "1", "timeline": (await fs.bookmark()).timeline}]
+            assert await read_sse_blocks(response, 1) == [
+                {"id": "1", "timeline": (await fs.history.bookmark()).timeline}
+            ]

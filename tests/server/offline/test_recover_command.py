@@ -18,6 +18,7 @@ from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.offline.recovery import Survey
 from raftfs.server.state.commands import MakeDirectory, SetPlacement
 from raftfs_cli.main import run
+from tests.server.offline.interrupted_recovery import SYNCS_TO_DECIDE, check_recovered, interrupt
 from tests.server.offline.stopped_nodes import (
     BIG_BYTES,
     MEMBERS,
@@ -26,7 +27,6 @@ from tests.server.offline.stopped_nodes import (
     fully_applied_node,
     node_with_unapplied,
 )
-from tests.server.offline.test_recovery import SYNCS_TO_DECIDE, check_recovered, interrupt
 
 
 class CliResult(NamedTuple):

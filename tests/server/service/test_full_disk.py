@@ -30,11 +30,11 @@ from raftfs.server.state.commands import (
     Undelete,
     UploadBegin,
 )
+from tests.server.service.disk_space import BIG, make_disks_full, poll_free_space
 from tests.server.service.placed_chunks import set_placement
 from tests.support.host_resources import fill_disk, skip_unsupported
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
-BIG = b"a" + os.urandom(limits.CHUNK_BYTES - 1) + b"z"  # shares no chunk with its own reversal
 GIB = 1024**3
 
 
@@ -126,22 +126,10 @@ async def test_full_follower_tracks_missing_chunks_and_fetches_them_once_it_has_
 # The cluster's reaction to full disks, on simulated volumes.
 
 
-def make_disks_full(three: FakeCluster, *names: str) -> None:
-    """Leave 100 MiB free, which is less than the reserve."""
-    for name in names:
-        three.volumes[name].free_bytes = 100 * 2**20
-        three.spaces[name].measure()
-
-
 def free_disks(three: FakeCluster, *names: str) -> None:
     for name in names:
         three.volumes[name].free_bytes = 10 * GIB
         three.spaces[name].measure()
-
-
-async def poll_free_space(three: FakeCluster) -> None:
-    for service in three.services.values():
-        await service.capacity.run_round()
 
 
 async def test_one_full_member_gives_up_leadership_and_does_not_block_writes(tmp_path: Path) -> None:

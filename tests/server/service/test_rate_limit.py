@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import TooManyRequests
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from tests.support.three_services import fake_cluster
 
 

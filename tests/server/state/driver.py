@@ -18,6 +18,7 @@ from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.tables.patches import read_content
+from tests.support.empty_state import create_state_if_missing
 
 FINGERPRINT = b"a request"
 
@@ -25,6 +26,7 @@ FINGERPRINT = b"a request"
 def open_test_machine(path: Path, **rules: Any) -> StateMachine:
     """Open a state machine that starts in the newest format without a switch entry, and packs even the smallest
     contents. ``rules`` override the rules of all formats."""
+    create_state_if_missing(path)
     return StateMachine(
         path, version=FORMAT_VERSION, formats=formats_with_rules(**rules), packs=PackSizeLimits(1, 100_000)
     )

@@ -17,3 +17,7 @@ def dump_rows(path: Path) -> Iterator[tuple[str, tuple[Any, ...]]]:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():
             for row in db.execute(f"SELECT * FROM {table} ORDER BY 1") if table != "pack" else ():
                 yield table, (row[0], packs.read(*row)) if table == "content" else row
+
+
+def all_rows(path: Path) -> list[object]:
+    return list(dump_rows(path))

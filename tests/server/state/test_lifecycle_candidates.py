@@ -16,7 +16,7 @@ from raftfs.server.state.queries.key_history import walk_historical_keys
 from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables import namespace
 from tests.server.state.driver import Driver
-from tests.server.state.test_lifecycle import DAY_S, run_pass, set_rule, wait, write
+from tests.server.state.lifecycle_passes import DAY_S, run_pass, set_rule, wait, write
 
 _NAMES = ("a", "a-", "ab", "b", "\U0010ffff")
 _RULES = (

@@ -45,7 +45,7 @@ from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import CheckedDriver, Driver, chunk
-from tests.server.state.table_dump import dump_rows
+from tests.server.state.table_dump import all_rows
 from tests.support.stages import quick_first
 
 REPLAY_SCRIPT = Path(__file__).with_name("replay.py")
@@ -132,10 +132,6 @@ def start_replay(state: Path, entries: Path) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [sys.executable, str(REPLAY_SCRIPT), str(state), str(entries)], stdout=subprocess.PIPE, text=True
     )
-
-
-def all_rows(path: Path) -> list[object]:
-    return list(dump_rows(path))
 
 
 def test_new_state_starts_at_index_and_revision_0(driver: Driver) -> None:

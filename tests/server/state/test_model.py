@@ -49,6 +49,7 @@ TestModel.settings = settings(
 )
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(2, range(SEED_COUNT)))
 def test_long_random_history_matches_the_reference_model(seed: int) -> None:
     run_random_history(Comparison, seed)
@@ -179,6 +180,7 @@ BUGS: dict[str, Callable[[StateMachine], None]] = {
 }
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", quick_first(3, BUGS))
 def test_comparison_finds_a_planted_bug(name: str) -> None:
     def open_with_bug(path: Path) -> StateMachine:

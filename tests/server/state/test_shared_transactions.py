@@ -21,7 +21,7 @@ from raftfs.server.state.commands import Code
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state_applier import StateApplier
 from tests.server.state.driver import Driver, formats_with_rules
-from tests.server.state.test_machine import all_rows
+from tests.server.state.table_dump import all_rows
 from tests.support.seeds import choose_seed
 
 DIRECTORIES = ("/plain", "/plain/new", "/versioned", "/limited", "/locked", "/quota")
@@ -96,6 +96,7 @@ def outcome(path: Path, apply: Callable, entries: list[CommittedEntry], rules: d
         return results, machine.recent_state_hashes, all_rows(path)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("rules", [{}, SHORT_RETENTION], ids=["default", "short retention"])
 @pytest.mark.parametrize("apply", [as_follower, as_leader])
 def test_sharing_a_transaction_changes_no_result_and_no_row(tmp_path: Path, apply: Callable, rules: dict) -> None:

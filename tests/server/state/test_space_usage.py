@@ -12,7 +12,7 @@ from raftfs.server.state import commands
 from raftfs.server.state.commands import ChunkRef, Command
 from raftfs.server.state.space_usage import Holder, measure_held_bytes
 from tests.server.state.driver import Driver, chunk
-from tests.server.state.queries.test_chunk_usage import put, upload
+from tests.server.state.queries.chunked_files import put, upload
 
 FILE, HISTORY, SNAPSHOT = Holder.FILE, Holder.HISTORY, Holder.SNAPSHOT
 

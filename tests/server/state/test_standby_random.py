@@ -16,11 +16,13 @@ from tests.system.simulation.state_search import StateSearch
 SCRIPTS = 150
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(2, range(40)))
 def test_replicated_paths_stay_unchanged(tmp_path: Path, seed: int) -> None:
     StateSearch(seed, tmp_path / "state.db").run_on_standby(SCRIPTS, ("/", "/b")[seed % 2])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("unchecked", "violation"),
     [(c.SetMetadata, "replicated paths"), (c.Forget, "old versions"), (c.TagVersion, "old versions")],

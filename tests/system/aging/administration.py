@@ -49,7 +49,7 @@ class Administration:
         """A node needs more memory once it has led, so each does early. Later, a leader stays, to show its leaks."""
         successor = self._cluster.nodes[day // 3 % 3]
         if day < WARM_UP_DAYS and self._cluster.leader() != successor:
-            self._fs.cluster_transfer(successor)
+            self._fs.admin.cluster.transfer(successor)
 
     def renew_certificates(self, day: int) -> None:
         """The servers must notice the new files by themselves."""
@@ -70,8 +70,8 @@ class Administration:
         self._cluster.kill(lost)
         shutil.rmtree(self._cluster.data_dir(lost))
         self._cluster.start(lost, wait=False)
-        self._fs.cluster_replace(lost, timeout=PATIENT_S)
-        self._fs.cluster_wait(timeout=PATIENT_S)
+        self._fs.admin.cluster.replace(lost, timeout=PATIENT_S)
+        self._fs.admin.cluster.wait(timeout=PATIENT_S)
 
     def back_up(self, day: int) -> None:
         cluster = self._cluster

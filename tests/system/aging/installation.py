@@ -19,7 +19,7 @@ from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import MountProcess
+from tests.interfaces.mount.conftest import MountProcess
 from tests.support.clusters import wait_until
 from tests.support.processes import background_process
 from tests.system.interfaces.deployment import PATIENT_S, Clients, Deployment, start_command_server, wait_ready
@@ -123,7 +123,7 @@ def install(folder: Path) -> Iterator[Installation]:
 
 def _connect(stack: ExitStack, cluster: LocalCluster) -> Client:
     fs = stack.enter_context(cluster.client(deadline_s=PATIENT_S))
-    wait_until("the newest data format", lambda: fs.cluster_status().format == FORMAT_VERSION)
+    wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
     return fs
 
 

@@ -27,7 +27,7 @@ def plant_leaks(installation: Installation) -> Callable[[int], None]:
     def leave_things_behind(day: int) -> None:
         installation.fs.write(f"/leak-{day}", os.urandom(1024**2))
         for number in range(4):
-            installation.fs.token_create(f"leak-{day}-{number}", ["reader:/"])
+            installation.fs.admin.tokens.create(f"leak-{day}-{number}", ["reader:/"])
 
     return leave_things_behind
 

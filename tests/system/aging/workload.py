@@ -66,14 +66,14 @@ class Workload:
             "snapshot_every_s": DAY_S,
             "snapshot_keep_s": RETENTION_S,
         }
-        fs.cluster_configure(settings)
+        fs.admin.cluster.set_settings(settings)
         fs.mkdir("/logs")
-        fs.set_lifecycle("/logs", [LifecycleRule(id="expire", expire_s=_RULE_AGE_S)])
-        fs.create_bucket("versioned", versioning="Enabled")
+        fs.admin.lifecycle.set("/logs", [LifecycleRule(id="expire", expire_s=_RULE_AGE_S)])
+        fs.buckets.create("versioned", versioning="Enabled")
         old_versions = LifecycleRule(id="old-versions", noncurrent_s=_RULE_AGE_S, expire_delete_markers=True)
-        fs.set_lifecycle("/versioned", [old_versions])
-        fs.create_bucket("locked", object_lock=True)
-        fs.set_history_policy("/locked", HistoryPolicy(age_s=RETENTION_S))
+        fs.admin.lifecycle.set("/versioned", [old_versions])
+        fs.buckets.create("locked", object_lock=True)
+        fs.admin.history_policies.set("/locked", HistoryPolicy(age_s=RETENTION_S))
 
     def activities(self) -> list[Callable[[int], None]]:
         """Each takes the number of the day."""
@@ -92,7 +92,7 @@ class Workload:
         episode = Episode(self._deployment)
         difference = episode.run(itertools.islice(self._generator.steps(episode), _CHECKER_STEPS))
         self.checker_steps += len(episode.steps)
-        self._fs.delete_bucket(episode.bucket, force=True)
+        self._fs.buckets.delete(episode.bucket, force=True)
         assert difference is None, str(Failure(difference, episode.steps))
 
     def write_project(self, day: int) -> None:
@@ -103,9 +103,9 @@ class Workload:
             for number, size in enumerate(_FILE_SIZES):
                 transaction.write(f"{directory}/data/{number}", self._random.randbytes(size), parents=True)
             transaction.write(f"/logs/{day}.log", self._random.randbytes(40_000))
-        fs.set_quota(directory, files_max=100)
-        fs.set_lifecycle(directory, [LifecycleRule(id="expire", prefix="data/0", expire_s=HOUR_S)])
-        fs.snapshot_create(f"day-{day}", expires_s=RETENTION_S)
+        fs.admin.quotas.set(directory, files_max=100)
+        fs.admin.lifecycle.set(directory, [LifecycleRule(id="expire", prefix="data/0", expire_s=HOUR_S)])
+        fs.snapshots.create(f"day-{day}", expires_s=RETENTION_S)
         if day > RETENTION_DAYS:
             fs.remove(f"/projects/{day - RETENTION_DAYS}", recursive=True)
 
@@ -120,14 +120,14 @@ class Workload:
     def use_credentials(self, day: int) -> None:
         """Create and use a token, a lease, a share link and an S3 key. They are never revoked, but expire."""
         content = self._random.randbytes(1000)
-        self._tokens[day] = self._fs.token_create(f"job-{day}", ["writer:/"], expires_s=RETENTION_S)
+        self._tokens[day] = self._fs.admin.tokens.create(f"job-{day}", ["writer:/"], expires_s=RETENTION_S)
         with self._cluster.client(token=self._tokens[day]) as job:
             job.write("/versioned/result", content)
-            job.lease_acquire(f"job-{day}")
-            link = job.share("/versioned/result")
+            job.leases.acquire(f"job-{day}")
+            link = job.shares.create("/versioned/result")
         expect_status(self._deployment.http.request("GET", link), 200)
 
-        secret = self._fs.token_create(f"key-{day}", ["reader:/"], expires_s=RETENTION_S, s3=True)
+        secret = self._fs.admin.tokens.create(f"key-{day}", ["reader:/"], expires_s=RETENTION_S, s3=True)
         request = AWSRequest("GET", f"{self._cluster.url_of('s3')}/versioned/result")
         S3SigV4QueryAuth(Credentials(f"key-{day}", secret), "s3", "us-east-1").add_auth(request)
         response = expect_status(self._deployment.http.request("GET", request.url), 200)
@@ -168,7 +168,7 @@ class Workload:
         self._fs.copy("/notes", "/notes.copy", replace=True)
         leaked = self._fs.append("/notes", b"a password")
         self._fs.write("/notes", b"")
-        self._fs.forget("/notes", leaked.revision)
+        self._fs.history.delete("/notes", leaked.revision)
 
     def abandon_upload(self, day: int) -> None:
         upload = {"Bucket": "versioned", "Key": f"unfinished-{day}"}

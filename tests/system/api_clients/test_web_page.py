@@ -16,8 +16,8 @@ import pytest
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST
-from tests.dashboard.browser import Browser, chromium
 from tests.docs.conftest import code_blocks
+from tests.server.dashboard.browser import Browser, chromium
 from tests.support.repository import ROOT
 
 BLOCKED = "TypeError: Failed to fetch"

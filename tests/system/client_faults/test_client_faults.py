@@ -11,12 +11,14 @@ from raftfs.fault_injection.nemesis.machine import CannotRun
 from raftfs.testing import LocalCluster
 from tests.support.host_resources import skip_unsupported
 from tests.support.seeds import choose_seed
+from tests.support.stages import quick_first
 from tests.system.client_faults.disk import ClientDisk
 from tests.system.client_faults.machine import Launchers
 from tests.system.client_faults.rounds import check_seed
 from tests.system.client_faults.scenario import Scenario, Violation, all_scenarios
 
 SCENARIOS = all_scenarios()
+MAIN_SCENARIOS = ("backup", "get-tree", "put-tree", "sync-both", "unsaved-files")
 PLANTED_BUGS = {f"{name}-{bug.__name__}": (kind, bug) for name, kind in SCENARIOS.items() for bug in kind.planted_bugs}
 SEEDS_PER_BUG_MAX = 20
 
@@ -32,7 +34,7 @@ def check(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., ob
         yield partial(check_seed, cluster=cluster, launchers=launchers)
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", quick_first(len(MAIN_SCENARIOS), dict.fromkeys([*MAIN_SCENARIOS, *SCENARIOS])))
 def test_faults_lose_nothing_and_repeated_runs_finish(name: str, check: Callable[..., object]) -> None:
     check(SCENARIOS[name], choose_seed())
 

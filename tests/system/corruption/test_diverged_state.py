@@ -39,7 +39,7 @@ async def test_node_with_a_diverged_state_is_repaired(tmp_path: Path, leads: boo
         assert await group.get("n3", "/f0", "stale") == 404
         if leads:
             async with AsyncClient(group.urls["n1"]) as client:
-                await client.cluster_transfer("n3")
+                await client.admin.cluster.transfer("n3")
         first = group.running_node("n3").service
         for number in range(5):  # the others replace a file where n3 creates one
             await group.put("n1", f"/f{number}", b"new", ledger, f"new-{number}")

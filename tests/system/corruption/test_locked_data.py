@@ -35,13 +35,13 @@ def test_chunks_of_locked_data_are_reported_with_their_paths_and_repaired() -> N
     files = {path: random.randbytes(MIB) for path in ("/in-snapshot", "/worm/locked")}
     with run_cluster(**NO_ELECTIONS) as cluster, cluster.client() as client:
         revisions = {"/in-snapshot": client.write("/in-snapshot", files["/in-snapshot"]).revision}
-        client.snapshot_create("locked", expires_s=3600, locked=True)
+        client.snapshots.create("locked", expires_s=3600, locked=True)
         client.mkdir("/worm")
-        client.set_object_lock_config("/worm", "compliance", days=1)
+        client.admin.retention.enable("/worm", "compliance", days=1)
         revisions["/worm/locked"] = client.write("/worm/locked", files["/worm/locked"]).revision
         for path in files:
             client.remove(path)
-        client.cluster_configure({"history_age_s": 0, "history_versions": 0})
+        client.admin.cluster.set_settings({"history_age_s": 0, "history_versions": 0})
         wait_until("pruning", lambda: _is_pruned(client, "/worm", revisions["/worm/locked"]))
         verify_converged(cluster)
 

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.commands import fsck
 from tests.support.http_requests import send, status_of
 from tests.support.seeds import next_seed
 from tests.support.stages import quick_first
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
-from tests.system.operations.test_state_transfer import oldest_segment
+from tests.system.operations.short_log import oldest_segment
 
 Corruptor = Callable[[Path], str]
 
@@ -53,13 +50,6 @@ def corrupt_all(data_dir: Path) -> str:
 
 
 CORRUPTORS = (corrupt_all, corrupt_journal, corrupt_term, corrupt_state)
-
-
-def fsck(data_dir: Path, *options: str) -> tuple[int, dict[str, Any]]:
-    command = [sys.executable, "-m", "raftfs_cli", "fsck", "--data-dir", str(data_dir), "--json", *options]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert done.stdout, done.stderr
-    return done.returncode, json.loads(done.stdout)
 
 
 def follower(cluster: LocalCluster) -> str:

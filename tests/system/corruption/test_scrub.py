@@ -109,7 +109,7 @@ def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
         node = next(name for name in cluster.nodes if name != cluster.leader())
         cluster.stop(node)  # moves all data from the write-ahead log into the database file
         cluster.start(node)
-        client.cluster_transfer(node)
+        client.admin.cluster.transfer(node)
         good, other = (name for name in cluster.nodes if name != node)
         segment = min((cluster.data_dir(other) / "journal").glob("*.segment"))
         _flip_in_place(segment, 0.1)  # the rest of the segment is zero padding
@@ -151,7 +151,7 @@ def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub(
         reader, writer = (name for name in cluster.nodes if name != cluster.leader())
 
         database = _restart_with_empty_wal(cluster, reader)
-        client.cluster_transfer(reader)
+        client.admin.cluster.transfer(reader)
         flip_bit_of_marker(database, order)
         assert fetch(cluster.node_urls[reader], "/order").status == 503
         assert client.read("/order") == order
@@ -159,7 +159,7 @@ def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub(
         assert cluster.leader() != reader
 
         database = _restart_with_empty_wal(cluster, writer)
-        client.cluster_transfer(writer)
+        client.admin.cluster.transfer(writer)
         flip_bit_of_marker(database, order)
         client.append("/order", b" paid")
         _wait_for_database_repair(cluster, writer, "n")
@@ -186,7 +186,7 @@ def test_corrupt_small_files_on_all_members_are_repaired_without_an_election() -
         files: dict[str, bytes] = {}
         _put_small_files(cluster, files)
         verify_converged(cluster)
-        term = client.cluster_status().term
+        term = client.admin.cluster.status().term
         packs = {node: cluster.data_dir(node) / "state.db-packs" / "1.pack" for node in cluster.nodes}
         for number, pack in enumerate(packs.values()):
             _flip_in_place(pack, 0.12 + number / 10)
@@ -196,7 +196,7 @@ def test_corrupt_small_files_on_all_members_are_repaired_without_an_election() -
         for node, found in _parse_corruptions(_fsck(cluster, OK, "--json")).items():
             ((what, source),) = found.items()
             assert (what.startswith(f"{packs[node]} is corrupt at offset "), source in packs) == (True, True)
-        assert client.cluster_status().term == term
+        assert client.admin.cluster.status().term == term
 
         for pack in packs.values():
             _flip_in_place(pack, 0.0)

@@ -1,3 +1,3 @@
 """Reuses the fixtures of the S3 client tests."""
 
-from tests.s3.conftest import endpoint as endpoint
+from tests.interfaces.s3.conftest import endpoint as endpoint

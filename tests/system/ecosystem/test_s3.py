@@ -8,7 +8,7 @@ import pandas
 import pytest
 import s3fs
 
-from tests.s3.conftest import Endpoint
+from tests.interfaces.s3.conftest import Endpoint
 
 FRAME = pandas.DataFrame({"region": ["north", "south", "north"], "sales": [12, 7, 5]})
 

@@ -28,7 +28,7 @@ from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, run_cluster, wait_until
 from tests.support.host_resources import MIB
 from tests.support.http_requests import put, send
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 DISK_BYTES = 40 * MIB
 CLEANUP_S_MAX = 60.0

@@ -151,7 +151,7 @@ async def enter_and_leave(block: contextlib.AbstractAsyncContextManager[Any]) ->
 @covers("lease AsyncLease.__aenter__ AsyncLease.__aexit__")
 async def free_lease(trial: Trial) -> None:
     await trial.cancel(lambda: enter_and_leave(trial.fs.lease(trial.path, ttl_s=600)))
-    await asyncio.gather(*trial.fs._transport._cleanups)
+    await asyncio.gather(*trial.fs._transport.channel._cleanups)
     await enter_and_leave(trial.fs.lease(trial.path, timeout=0))
 
 
@@ -159,7 +159,7 @@ async def free_lease(trial: Trial) -> None:
 async def lease_that_another_client_holds(trial: Trial) -> None:
     first = await trial.fs.leases.acquire(trial.path, ttl_s=0.1)
     await trial.cancel(lambda: enter_and_leave(trial.fs.lease(trial.path, ttl_s=600)))
-    await asyncio.gather(*trial.fs._transport._cleanups)
+    await asyncio.gather(*trial.fs._transport.channel._cleanups)
     with contextlib.suppress(LeaseLost):
         await trial.fs.leases.release(trial.path, first.token)
     await enter_and_leave(trial.fs.lease(trial.path, timeout=0))
@@ -529,21 +529,21 @@ def open_descriptors(prefix: str) -> set[str]:
 
 
 def pooled_sockets(fs: AsyncClient) -> set[str]:
-    transports = fs._transport.get_session().connector._transports
+    transports = fs._transport.channel.get_session().connector._transports
     numbers = [each.get_extra_info("socket").fileno() for each in transports if not each.is_closing()]
     return {os.readlink(f"/proc/self/fd/{number}") for number in numbers}
 
 
 def in_use_by(fs: AsyncClient) -> list[Any]:
     transport = fs._transport
-    limiters = [*transport._limiters.values(), transport._held_limiter, transport.download_limiter]
+    limiters = transport._limiters.values()
     found: list[Any] = [limiter for limiter in limiters if limiter._free != limiter._permits]
     if transport.held_request_permits._value != limits.CLIENT_CONNECTIONS_MAX:
         found.append(transport.held_request_permits)
-    found += transport.write_buffers.files
-    if transport.write_buffers.used_bytes:
-        found.append(transport.write_buffers)
-    for session in transport._sessions.values():
+    found += transport.channel.write_buffers.files
+    if transport.channel.write_buffers.used_bytes:
+        found.append(transport.channel.write_buffers)
+    for session in transport.channel._sessions.values():
         assert session.connector is not None
         found += session.connector._acquired
     return found

@@ -12,7 +12,7 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.cli.commands.admin.test_doctor import wait_for_findings
+from tests.cli.commands.admin.doctor_reports import wait_for_findings
 from tests.support.clusters import run_cluster, status_or_none, wait_caught_up, wait_until
 from tests.support.http_requests import send
 
@@ -28,7 +28,7 @@ def metric(cluster: LocalCluster, node: str, series: str) -> float:
 @pytest.mark.deep
 def test_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp_path: Path) -> None:
     with run_cluster(tmp_path / "cluster") as cluster, cluster.client() as fs:
-        fs.cluster_wait()
+        fs.admin.cluster.wait()
         leader = cluster.leader()
         restored, third = (node for node in cluster.nodes if node != leader)
         cluster.stop(restored)
@@ -49,7 +49,7 @@ def test_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp_p
         wait_until("the detection", lambda: "older copy of its data directory" in cluster.log_tail(restored, 100))
         cluster.start(leader, wait=False)
         cluster.wait_ready()
-        fs.cluster_wait()
+        fs.admin.cluster.wait()
         with cluster.client(cluster.url_of(restored)) as direct:
             assert direct.read("/on-two") == b"3" * 2**21
         times = {node: metric(cluster, node, "raftfs_rollback_timestamp_seconds") for node in cluster.nodes}
@@ -82,10 +82,10 @@ def test_member_that_missed_the_replacement_of_all_others_gives_working_advice(t
         new = [cluster.grow(), cluster.grow()]
         with cluster.client(*map(cluster.url_of, ["n1", "n2", *new])) as fs:
             for name in new:
-                fs.cluster_add(name, cluster.peer(name), cluster.url_of(name))
-                fs.cluster_wait(away=["n3"])
+                fs.admin.cluster.add(name, cluster.peer(name), cluster.url_of(name))
+                fs.admin.cluster.wait(away=["n3"])
             for name in ("n1", "n2"):
-                fs.cluster_remove(name)
+                fs.admin.cluster.remove(name)
                 cluster.stop(name)
             fs.write("/meanwhile", b"1")
 
@@ -105,6 +105,6 @@ def test_member_that_missed_the_replacement_of_all_others_gives_working_advice(t
 
             cluster.stop("n3")
             cluster.start("n3")  # with a configuration file that lists the new members
-            fs.cluster_wait()
+            fs.admin.cluster.wait()
         with cluster.client(cluster.url_of("n3")) as direct:
             assert direct.read("/meanwhile") == b"1"

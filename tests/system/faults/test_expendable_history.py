@@ -10,7 +10,7 @@ import pytest
 from raftfs.errors import Pruned
 from tests.support.clusters import run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, fill_disk
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 DISK_BYTES = 96 * MIB
 RESERVE_BYTES = 4 * MIB

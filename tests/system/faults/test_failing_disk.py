@@ -20,10 +20,10 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.commands import fsck
 from tests.support.host_resources import MIB, fill_disk, skip_unsupported
 from tests.support.seeds import next_seed
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
-from tests.system.corruption.test_rejoin import fsck
 
 DISK_BYTES = 768 * MIB  # more than the writers can fill during the test
 NODES = ("n1", "n2", "n3")

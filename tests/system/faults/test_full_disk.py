@@ -8,9 +8,8 @@ from __future__ import annotations
 import itertools
 import json
 import random
-import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -18,27 +17,15 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.errors import StorageFull
 from raftfs.testing import LocalCluster
-from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, verify_converged, wait_until
-from tests.support.host_resources import MIB, fill_disk, skip_unsupported
+from tests.support.commands import run_cli
+from tests.support.host_resources import MIB, fill_disk
 from tests.support.http_requests import get, put, send, status_of
 from tests.support.no_fallocate_disk import no_fallocate_disk
+from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.support.write_ledger import WriteLedger, fetcher
 
-DISK_BYTES = 160 * MIB
 NODES = ("n1", "n2", "n3")
-
-
-@contextmanager
-def small_disk(directory: Path, size: int) -> Iterator[None]:
-    command = ["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(directory)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        skip_unsupported(f"full disks; this user may not mount a tmpfs: {done.stderr.strip()}")
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", str(directory)], check=True)
 
 
 @pytest.fixture(params=[small_disk, pytest.param(no_fallocate_disk, marks=pytest.mark.deep)])
@@ -68,11 +55,6 @@ def delete(cluster: LocalCluster, path: str) -> None:
     assert send(cluster.url, "DELETE", f"/v1/files{path}").status == 204
     for url in [cluster.url, *cluster.node_urls.values()]:
         assert get(url, path).status == 404
-
-
-def run_cli(cluster: LocalCluster, *arguments: str) -> str:
-    command = [*raftfs_command(), "-e", cluster.url, *arguments]
-    return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False).stdout
 
 
 def check_reads(cluster: LocalCluster, ledger: WriteLedger) -> None:
@@ -149,7 +131,7 @@ async def test_deletion_works_after_disks_filled_up_while_a_member_needed_a_stat
             stack.enter_context(small_disk(directory, size_mib * MIB))
         cluster = stack.enter_context(LocalCluster(nodes=5, dir=tmp_path))
         async with AsyncClient([cluster.node_urls["n1"]]) as fs:
-            await fs.cluster_transfer("n1")
+            await fs.admin.cluster.transfer("n1")
             cluster.pause("n2")
             with suppress(StorageFull):
                 for batch in itertools.count():
@@ -160,6 +142,6 @@ async def test_deletion_works_after_disks_filled_up_while_a_member_needed_a_stat
                             transaction.write(f"/{batch}/{number}", random.randbytes(32_000), parents=True)
             assert "could not fetch a state snapshot" in cluster.log_path("n2").read_text()
             assert not [node for node in ("n3", "n4") if "no disk space left" in cluster.log_path(node).read_text()]
-            await fs.cluster_configure({"history_age_s": 0})
+            await fs.admin.cluster.set_settings({"history_age_s": 0})
             await fs.remove("/0", recursive=True)
             assert not await fs.exists("/0")

@@ -17,7 +17,7 @@ from raftfs.errors import StorageFull
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, fill_disk
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 DESTRUCTIVE_ADVICE = ("history_age_s", "delete files", "trash empty")
 
@@ -40,7 +40,7 @@ def usage(cluster: LocalCluster) -> tuple[dict[str, int], str]:
 
 def is_full(cluster: LocalCluster) -> bool:
     with cluster.client() as fs:
-        return bool(fs.cluster_status().members[0].full)
+        return bool(fs.admin.cluster.status().members[0].full)
 
 
 def fill(cluster: LocalCluster, write: Callable[[int, bytes], object]) -> None:
@@ -74,7 +74,7 @@ def test_multipart_upload_that_fills_the_disk_is_named_and_aborted(cluster: Loca
     with cluster.client() as fs:
         fs.write("/replaced", os.urandom(6 * MIB))
         fs.write("/replaced", b"")
-        writer = fs.token_create("writer", ["writer:/"])
+        writer = fs.admin.tokens.create("writer", ["writer:/"])
     s3.create_multipart_upload(Bucket="data", Key="other")
     where = {"Bucket": "data", "Key": "big"}
     where["UploadId"] = s3.create_multipart_upload(**where)["UploadId"]
@@ -108,7 +108,7 @@ def test_advice_leads_from_files_through_a_snapshot_to_the_history(cluster: Loca
     with cluster.client() as fs:
         fs.mkdir("/files")
         fill(cluster, lambda number, data: fs.write(f"/files/{number}", data))
-        fs.snapshot_create("before")
+        fs.snapshots.create("before")
         sizes, advice = usage(cluster)
         history_bytes = sizes["history"]
         assert advice.startswith("files use")
@@ -122,7 +122,7 @@ def test_advice_leads_from_files_through_a_snapshot_to_the_history(cluster: Loca
         assert advice.startswith("snapshots keep")
         assert "delete files" not in advice
 
-        fs.snapshot_delete("before")
+        fs.snapshots.delete("before")
         sizes, advice = usage(cluster)
         assert (sizes["snapshots"], sizes["history"]) == (0, history_bytes + len(names) * 3 * MIB)
         assert "raftfs trash empty" in advice
@@ -133,7 +133,7 @@ def test_advice_leads_from_files_through_a_snapshot_to_the_history(cluster: Loca
         assert sizes["garbage"] >= len(names) * 3 * MIB
         assert "wait for its collection" in advice
         assert not any(words in advice for words in DESTRUCTIVE_ADVICE)
-        fs.cluster_configure({"history_age_s": 0})  # only to skip the ten minutes in which reads may finish
+        fs.admin.cluster.set_settings({"history_age_s": 0})  # only to skip the ten minutes in which reads may finish
     wait_until_writable(cluster)
 
 

@@ -41,7 +41,7 @@ async def test_order_survives_a_failover_and_a_killed_waiter() -> None:
         command = [*raftfs_command(), "lease", "run", "job", "--ttl", "1d", "--", "true"]
         async with AsyncExitStack() as stack:
             holder = await stack.enter_async_context(AsyncClient(cluster.url))
-            held = await holder.lease_acquire("/job", ttl_s=600)
+            held = await holder.leases.acquire("/job", ttl_s=600)
             doomed = await asyncio.create_subprocess_exec(*command, env=raftfs_environment() | cluster.environment)
             await wait_for_responses(leader_url, 1)
             waiting = []
@@ -60,7 +60,7 @@ async def test_order_survives_a_failover_and_a_killed_waiter() -> None:
             await wait_for_responses(new_leader_url, count_waits(new_leader_url) + 2 * (len(waiting) + 1))
             doomed.kill()
             await doomed.wait()
-            await holder.lease_release("/job", held.token)
+            await holder.leases.release("/job", held.token)
             async with asyncio.timeout(120):
                 await asyncio.gather(*waiting)
     assert turns == list(range(8))

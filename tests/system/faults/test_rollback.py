@@ -43,13 +43,17 @@ def roll_back(cluster: LocalCluster) -> None:
 
 def test_bookmarks_and_open_watches_detect_a_rollback(cluster: LocalCluster) -> None:
     with cluster.client() as fs:
-        kept = fs.bookmark()
+        kept = fs.history.bookmark()
         fs.write("/d/lost", b"")
-        lost, events = fs.bookmark(kept), fs.watch("/d", since=kept)
+        lost, events = fs.history.bookmark(kept), fs.watch("/d", since=kept)
         assert next(events).bookmark == lost
         roll_back(cluster)
-        assert fs.bookmark(kept).revision > lost.revision
-        for operation in (lambda: fs.bookmark(lost), lambda: next(events), lambda: next(fs.watch("/d", since=lost))):
+        assert fs.history.bookmark(kept).revision > lost.revision
+        for operation in (
+            lambda: fs.history.bookmark(lost),
+            lambda: next(events),
+            lambda: next(fs.watch("/d", since=lost)),
+        ):
             with pytest.raises(Diverged, match="recovered or restored"):
                 operation()
         assert next(fs.watch("/d", since=kept)).changes[0].path == "/d/a"

@@ -22,7 +22,7 @@ from raftfs.config import FrontendConfig
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.frontend.app import Frontend
-from tests.server.consensus.transport.test_peer_port import until
+from tests.support.polling import until
 from tests.support.ports import free_address
 from tests.support.slow_network import MBIT, SlowNetwork
 
@@ -112,7 +112,7 @@ async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp
         await cluster.client.write("/large", data)
         assert cluster.network.received_bytes(slow) < len(data) / 2
         cluster.network.limit(40 * MBIT, slow)
-        await cluster.client.cluster_wait()
+        await cluster.client.admin.cluster.wait()
         assert_sent_once(cluster, len(data))
 
 
@@ -128,14 +128,14 @@ async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -
 @pytest.mark.deep
 async def test_member_that_cannot_open_connections_is_reported(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path, cannot_dial="n3") as cluster:
-        status = await cluster.client.cluster_status()
+        status = await cluster.client.admin.cluster.status()
         while not all(member.reachable for member in status.members):
-            status = await cluster.client.cluster_status()
+            status = await cluster.client.admin.cluster.status()
         assert any(reason.startswith("n3 cannot connect to n1: ") for reason in reasons_not_to_stop(status))
         findings = (await diagnose(cluster.client)).findings
         assert any("n3: " in finding.what for finding in findings if finding.about == "peer")
         cluster.network.cannot_dial.clear()
-        await cluster.client.cluster_wait()
+        await cluster.client.admin.cluster.wait()
 
 
 @pytest.mark.deep
@@ -151,7 +151,7 @@ async def test_large_puts_over_slow_links_send_each_chunk_once(
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(mib * MIB), ack=ack) for number in range(files)]
         await cluster.run_with_stable_leader(asyncio.gather(*puts))
-        await cluster.client.cluster_wait()
+        await cluster.client.admin.cluster.wait()
         assert_sent_once(cluster, files * mib * MIB)
 
 
@@ -159,7 +159,7 @@ async def test_large_puts_over_slow_links_send_each_chunk_once(
 async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(40 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
-        secret = await cluster.client.token_create("key", ["admin:/"], s3=True)
+        secret = await cluster.client.admin.tokens.create("key", ["admin:/"], s3=True)
         await cluster.client.mkdir("/bucket")
         cluster.network.limit(20 * MBIT)
         async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.frontend,)))) as server:
@@ -180,8 +180,8 @@ async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_pat
 async def test_slow_owner_is_substituted_only_by_a_faster_member(tmp_path: Path, are_all_slow: bool) -> None:
     data = os.urandom(48 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
-        await cluster.client.cluster_wait()
-        await cluster.client.cluster_place(copies=2)
+        await cluster.client.admin.cluster.wait()
+        await cluster.client.admin.cluster.place(copies=2)
         slow = cluster.followers[0]
         cluster.network.limit(*([20 * MBIT] if are_all_slow else [MBIT, slow]))
         await cluster.run_with_stable_leader(cluster.client.write("/large", data))
@@ -237,6 +237,6 @@ async def test_read_fetches_missing_chunks_over_a_slow_link(tmp_path: Path) -> N
         cluster.network.limit(2 * MBIT, away)
         async with Node(config) as node, AsyncClient(node.url, direct=False) as client:
             assert await client.read("/large") == data
-            await cluster.client.cluster_wait()
+            await cluster.client.admin.cluster.wait()
             assert node.service.replicas.counters.fetched_bytes == len(data)
         assert cluster.network.received_bytes(away) < 1.2 * (len(data) + 60 * 30_000)

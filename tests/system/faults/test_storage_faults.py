@@ -94,7 +94,7 @@ def own_disk(directory: Path, image: Path) -> Iterator[None]:
 
 def check_handover_and_recovery(cluster: LocalCluster, fault: AbstractContextManager[None], cause: str) -> None:
     with cluster.client(deadline_s=WAIT_S_MAX) as client:
-        client.cluster_transfer("n1")
+        client.admin.cluster.transfer("n1")
         with fault:
             client.write("/large", data := os.urandom(LARGE_BYTES))
             assert client.read("/large") == data
@@ -102,7 +102,7 @@ def check_handover_and_recovery(cluster: LocalCluster, fault: AbstractContextMan
             wait_until("the cause", lambda: cause in get(cluster, "n1", "/readyz")[1])
             assert cause in get(cluster, "n2", "/metrics")[1]
         cluster.wait_ready("n1")
-        client.cluster_wait()
+        client.admin.cluster.wait()
 
 
 def test_single_server_names_its_fault_and_stays_in_service(tmp_path: Path) -> None:
@@ -152,22 +152,22 @@ def test_others_name_the_fault_of_a_leader_whose_whole_disk_is_frozen(tmp_path: 
         run_cluster(tmp_path, reserve_bytes=SMALL_RESERVE_BYTES) as cluster,
         cluster.client(deadline_s=WAIT_S_MAX) as client,
     ):
-        client.cluster_transfer("n1")
+        client.admin.cluster.transfer("n1")
         client.write("/before", os.urandom(LARGE_BYTES))
-        client.cluster_wait()
+        client.admin.cluster.wait()
         with frozen(disk):
             client.write("/large", os.urandom(LARGE_BYTES))
             assert "have stalled" in get(cluster, "n2", "/metrics")[1]
         cluster.wait_ready("n1")
-        client.cluster_wait()
+        client.admin.cluster.wait()
 
 
 @pytest.mark.deep
 def test_leader_without_file_descriptors_hands_over(tmp_path: Path) -> None:
     with run_cluster(tmp_path, **NO_ELECTIONS) as cluster, cluster.client(deadline_s=WAIT_S_MAX) as client:
-        client.cluster_transfer("n1")
+        client.admin.cluster.transfer("n1")
         client.write("/before", os.urandom(LARGE_BYTES))
-        client.cluster_wait()
+        client.admin.cluster.wait()
         pid = cluster.pid("n1")
         assert pid is not None
         before = resource.prlimit(pid, resource.RLIMIT_NOFILE)
@@ -175,7 +175,7 @@ def test_leader_without_file_descriptors_hands_over(tmp_path: Path) -> None:
         client.write("/large", os.urandom(LARGE_BYTES))
         assert "Too many open files" in get(cluster, "n2", "/metrics")[1]
         resource.prlimit(pid, resource.RLIMIT_NOFILE, before)
-        client.cluster_wait()
+        client.admin.cluster.wait()
 
 
 @pytest.mark.deep
@@ -183,7 +183,7 @@ def test_cluster_in_which_all_have_a_fault_elects_a_leader_and_serves_small_file
     with run_cluster(tmp_path) as cluster, cluster.client(deadline_s=WAIT_S_MAX) as client, ExitStack() as faults:
         for node in cluster.nodes:
             faults.enter_context(replaced_by_file(cluster.data_dir(node) / "chunks"))
-        wait_until("all faults", lambda: all(member.storage_fault for member in client.cluster_status().members))
+        wait_until("all faults", lambda: all(member.storage_fault for member in client.admin.cluster.status().members))
         cluster.wait_ready()
         cluster.kill(cluster.leader())
         client.write("/small", b"small")

@@ -18,8 +18,9 @@ from raftfs.errors import NotFound, StorageFull, UnknownOutcome
 from raftfs.models import WitnessReport
 from raftfs.testing import LocalCluster
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
+from tests.support.commands import run_cli
 from tests.support.host_resources import MIB
-from tests.system.faults.test_full_disk import run_cli, small_disk
+from tests.support.small_disks import small_disk
 
 pytestmark = pytest.mark.deep
 
@@ -39,12 +40,12 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 @pytest.fixture
 def client(cluster: LocalCluster) -> Iterator[Client]:
     with Client(cluster.url, deadline_s=WAIT_S_MAX) as client:
-        client.cluster_place(copies=2, witness="n3")
+        client.admin.cluster.place(copies=2, witness="n3")
         yield client
 
 
 def witness(client: Client) -> WitnessReport:
-    found = client.cluster_status().witness
+    found = client.admin.cluster.status().witness
     assert found is not None
     return found
 
@@ -79,7 +80,7 @@ def check_files(client: Client, files: dict[str, bytes]) -> None:
 def test_outage_fills_the_witness_and_its_end_frees_it(cluster: LocalCluster, client: Client) -> None:
     files: dict[str, bytes] = {}
     write(client, files, "/larger-than-the-witness", 70 * MIB)
-    client.cluster_wait()
+    client.admin.cluster.wait()
     wait_until("the witness to have no chunks", lambda: not chunks_on(cluster, "n3"))
     before = chunks_on(cluster, "n2")
 
@@ -100,7 +101,7 @@ def test_outage_fills_the_witness_and_its_end_frees_it(cluster: LocalCluster, cl
 def test_dead_data_node_is_replaced_and_the_other_one_can_then_fail(cluster: LocalCluster, client: Client) -> None:
     files: dict[str, bytes] = {}
     write(client, files, "/before", 70 * MIB)
-    client.cluster_transfer("n3")
+    client.admin.cluster.transfer("n3")
     wait_until("a data node to lead", lambda: cluster.leader() != "n3")
 
     cluster.kill("n1")
@@ -109,10 +110,10 @@ def test_dead_data_node_is_replaced_and_the_other_one_can_then_fail(cluster: Loc
 
     for path in cluster.data_dir("n1").iterdir():
         shutil.rmtree(path) if path.is_dir() else path.unlink()
-    client.cluster_wait(["n1"])
-    client.cluster_replace("n1")
+    client.admin.cluster.wait(["n1"])
+    client.admin.cluster.replace("n1")
     cluster.start("n1", wait=False)
-    client.cluster_wait()
+    client.admin.cluster.wait()
     write(client, files, "/after", 6 * MIB)
     wait_until("the witness to free its space", lambda: (witness(client).free_bytes or 0) > 16 * MIB)
 

@@ -117,7 +117,7 @@ def test_the_leader_dies_at_any_moment_of_close(cluster: LocalCluster, mode: str
             assert fs.read(path) == (
                 BLOCK * BLOCKS * number if mode == "ab" else bytes([number]) + (BLOCK * BLOCKS)[1:]
             )
-            assert len(fs.history(path).versions) == number
+            assert len(fs.history.list(path).versions) == number
 
 
 _WRITER = """

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.system.fuzz.broken_targets import BROKEN_TARGETS
 from tests.system.fuzz.seeds import load_corpus
 from tests.system.fuzz.targets import TARGETS
-from tests.system.fuzz.test_fuzz import BROKEN_TARGETS
 
 EXAMPLES = int(os.environ.get("RAFTFS_TEST_FUZZ_EXAMPLES", "300")) // 3
 COST_FACTORS = {"messages": 5, "commands": 2, "journal": 2, "greetings": 4}

@@ -15,7 +15,7 @@ from raftfs.compatibility.client_only import SERVER_PACKAGES
 from raftfs.testing import LocalCluster
 from tests.support import releases
 from tests.support.repository import ROOT
-from tests.system.install.test_install import CLEAN_ENV, run
+from tests.system.install.clean_environment import CLEAN_ENV, run
 
 APPLICATION = """
 import importlib.util, raftfs

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -11,24 +9,7 @@ import pytest
 
 from raftfs.testing.ports import free_block
 from tests.support.repository import ROOT
-
-CLEAN_ENV = {
-    name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFTFS", "VIRTUAL_ENV"))
-}
-"""The environment without variables that could supply packages or settings from outside the interpreter."""
-
-
-def run(*command: object, **environment: str) -> str:
-    done = subprocess.run(
-        [str(word) for word in command],
-        env=CLEAN_ENV | environment,
-        capture_output=True,
-        text=True,
-        timeout=600,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+from tests.system.install.clean_environment import run
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="installs from the repository, which is not here")

@@ -71,13 +71,13 @@ def test_download_to_a_case_insensitive_directory_detects_collisions(tmp_path: P
     here.mkdir()
     with no_fallocate_disk(here, 10_000_000, "folded"), LocalCluster(nodes=1) as cluster, connect(cluster.url) as fs:
         fs.write("/one/Docs/README", b"first", parents=True)
-        fs.sync_get("/one", here)
+        fs.sync.get("/one", here)
         fs.write("/one/Docs/README", b"second")
-        done = fs.sync_get("/one", here, delete=True)
+        done = fs.sync.get("/one", here, delete=True)
         assert (done.changed, done.removed) == (["Docs/README"], [])
         assert (here / "docs" / "readme").read_bytes() == b"second"
         fs.write("/one/docs/other", b"", parents=True)
-        for fetch in (fs.get_tree, fs.sync_get):
+        for fetch in (fs.get_tree, fs.sync.get):
             with pytest.raises(errors.InvalidPath, match="would be the same file"):
                 fetch("/one", here)
         assert os.listdir(here / "docs") == ["readme"]

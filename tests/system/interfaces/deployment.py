@@ -25,8 +25,8 @@ from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
-from tests.mount.conftest import MountProcess
-from tests.mount.model_checking.shared_cache import SharedCache, shared_cache
+from tests.interfaces.mount.conftest import MountProcess
+from tests.interfaces.mount.model_checking.shared_cache import SharedCache, shared_cache
 from tests.support.clusters import FAST_HOUSEKEEPING, SMALL_RESERVE_BYTES, wait_until
 from tests.support.processes import background_process
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.seeds import choose_seed
 from tests.system.interfaces.faults import FAULT_KINDS, Fault
 from tests.system.interfaces.generation import Mix

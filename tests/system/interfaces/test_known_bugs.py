@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.next_release import Release
 from tests.support.releases import extract_release
 from tests.support.repository import ROOT

@@ -1,6 +1,7 @@
 """Backups of real clusters: under concurrent writes, across leader failures, onto full disks, interrupted and resumed.
 
-``tests/backup`` covers backup contents, corruption and rejected restores. These tests need real processes and disks.
+``tests/copying/backup`` covers backup contents, corruption and rejected restores. These tests need real processes
+and disks.
 """
 
 from __future__ import annotations
@@ -395,17 +396,17 @@ def test_commands_create_a_key_and_restore_the_secrets_later(tmp_path: Path) -> 
         recipient = run_backup_command(cluster, "keygen", key, text=True).stdout.strip()
         assert run_backup_command(cluster, "keygen", key, check=False).returncode != 0
         assert recipient in key.read_text()
-        client.token_create("app", ["reader:/"])
+        client.admin.tokens.create("app", ["reader:/"])
         typo = run_backup_command(cluster, "create", tmp_path / "b", "--recipient", recipient[:-1], check=False)
         assert b"is not an age public key" in typo.stderr
         created = run_backup_command(cluster, "create", tmp_path / "b.tar", "--recipient", recipient, "--json")
         assert json.loads(created.stdout)["recipients"] == [recipient]
 
-        client.token_revoke("app")
+        client.admin.tokens.revoke("app")
         client.write("/in-use", b"")
         for wrong in (["--only-secrets"], ["--snapshot", "s"], ["--identity", key, "--path", "/"]):
             done = run_backup_command(cluster, "restore", tmp_path / "b.tar", *wrong, check=False)
             assert done.returncode == exit_codes.USAGE
         done = run_backup_command(cluster, "restore", tmp_path / "b.tar", "--only-secrets", "--identity", key)
         assert b"restored 1 credential (app)" in done.stdout
-        assert [one.name for one in client.token_list()] == ["app"]
+        assert [one.name for one in client.admin.tokens.list()] == ["app"]

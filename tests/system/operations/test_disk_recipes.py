@@ -74,7 +74,7 @@ def test_fscrypt_hides_contents_names_and_secrets(tmp_path: Path, monkeypatch: p
             with cluster.client() as fs:
                 fs.write(f"/{name}", small)
                 fs.write("/large", large)
-                secret = fs.token_create("app", ["reader:/"], s3=True)
+                secret = fs.admin.tokens.create("app", ["reader:/"], s3=True)
             cluster.stop("n1")
             (disk / "plain").write_bytes(b"an unencrypted file")
             run("sync", "--file-system", disk)

@@ -31,18 +31,18 @@ def run_cli(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProce
 
 def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
     with run_cluster(**FAST_COLLECTION, **NO_ELECTIONS) as cluster, cluster.client() as fs:
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         kept = {f"/kept-{size}": os.urandom(size) for size in (100, 2000, 100_000)}
         wrong = {}
         for path, data in kept.items():
             fs.write(path, data)
             wrong[f"{path}.key"] = fs.write(f"{path}.key", SECRET.ljust(len(data))).revision
-        fs.cluster_wait(timeout=WAIT_S_MAX)
+        fs.admin.cluster.wait(timeout=WAIT_S_MAX)
         for node in cluster.nodes:
             assert locations_of_secret(cluster, node) >= {"journal", "state.db-packs", "chunks"}
         path, revision = wrong.popitem()
         for each in wrong.items():
-            fs.forget(*each)
+            fs.history.delete(*each)
         done = run_cli(cluster, "history", path, "--forget", str(revision), "--wait")
         assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "erased from all members"), done.stderr
         assert files_containing(SECRET, cluster.dir) == []
@@ -52,25 +52,25 @@ def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
         cluster.start(follower)
         with cluster.client(cluster.url_of(follower)) as there:
             assert {path: there.read(path) for path in kept} == kept
-            assert [member.erasing for member in there.cluster_status().members] == [None] * 3
+            assert [member.erasing for member in there.admin.cluster.status().members] == [None] * 3
 
 
 @pytest.mark.deep
 def test_member_that_was_down_erases_when_it_returns() -> None:
     with run_cluster(**FAST_COLLECTION, **NO_ELECTIONS) as cluster, cluster.client() as fs:
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         fs.write("/kept", b"k" * 2000)
         wrong = fs.write("/key", SECRET.ljust(2000))
-        fs.cluster_wait(timeout=WAIT_S_MAX)
+        fs.admin.cluster.wait(timeout=WAIT_S_MAX)
         down = next(node for node in cluster.nodes if node != cluster.leader())
         cluster.kill(down)
-        fs.forget("/key", wrong.revision)
-        wait_until("the others", lambda: [one.id for one in fs.cluster_status().members if one.erasing] == [down])
+        fs.history.delete("/key", wrong.revision)
+        wait_until("the others", lambda: [one.id for one in fs.admin.cluster.status().members if one.erasing] == [down])
         assert [node for node in cluster.nodes if locations_of_secret(cluster, node)] == [down]
         with pytest.raises(DeadlineExceeded, match=f"{down}: unreachable"):
-            fs.cluster_wait_erased(timeout=3)
+            fs.admin.cluster.wait_erased(timeout=3)
         cluster.start(down)
-        fs.cluster_wait_erased(timeout=WAIT_S_MAX)
+        fs.admin.cluster.wait_erased(timeout=WAIT_S_MAX)
         assert files_containing(SECRET, cluster.dir) == []
         wait_caught_up(cluster)
         assert fs.read("/kept") == b"k" * 2000
@@ -79,12 +79,12 @@ def test_member_that_was_down_erases_when_it_returns() -> None:
 @pytest.mark.deep
 def test_erasure_is_not_reported_complete_while_a_snapshot_has_the_version() -> None:
     with LocalCluster(nodes=1, **FAST_COLLECTION) as cluster, cluster.client() as fs:
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         wrong = fs.write("/key", SECRET.ljust(2000))
-        fs.snapshot_create("monday")
+        fs.snapshots.create("monday")
         done = run_cli(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
         assert (done.returncode != 0, "raftfs cluster wait --erased" in done.stderr) == (True, True), done.stderr
         assert "snapshots prevent the erasure of 1 forgotten version" in run_cli(cluster, "cluster", "status").stdout
-        fs.snapshot_delete("monday")
+        fs.snapshots.delete("monday")
         assert run_cli(cluster, "cluster", "wait", "--erased").returncode == 0
         assert files_containing(SECRET, cluster.dir) == []

@@ -18,11 +18,11 @@ from raftfs.common.http import HttpServer
 from raftfs.interfaces.s3.admission import S3AdmissionPolicy
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
+from tests.common.http.admission_site import SIZES, RecordingApp, Site, until
 from tests.docs.conftest import code_blocks
-from tests.http.test_admission import SIZES, RecordingApp, Site, until
 from tests.support.clusters import run_cluster
 from tests.support.raw_http import request
-from tests.system.operations.test_reverse_proxy import MANUAL_PAGE, running_proxy
+from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
 
 # With TLS, boto3 sends chunked bodies, which take other ways through the server.

@@ -52,7 +52,7 @@ def test_old_versions_are_deleted_from_every_disk_unless_they_are_pinned() -> No
         assert backup.started.wait(60)
         fs.write("/d/f", bodies[3])
         fs.remove("/d", recursive=True)
-        fs.cluster_configure({"history_age_s": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0})
         wait_until("two of four versions to go", lambda: {count_chunks(cluster, node) for node in cluster.nodes} == {1})
         assert fs.read("/d/f", revision=backup.revision) == bodies[2]
         cluster.kill(cluster.leader())  # the next leader continues the pruning

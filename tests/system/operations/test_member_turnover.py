@@ -22,7 +22,7 @@ def test_idle_clients_survive_the_removal_of_their_only_member(tmp_path: Path) -
         first = cluster.url_of("n1")
         with cluster.client(deadline_s=WAIT_S_MAX) as admin:
             admin.mkdir("/scoped")
-            token = admin.token_create("scoped", ["writer:/scoped"])
+            token = admin.admin.tokens.create("scoped", ["writer:/scoped"])
         [port] = free_ports(1)
         webdav = [*raftfs_command(), "-e", first, "--ca", str(cluster.ca), "webdav", "run", "--exit-with-stdin"]
         with (
@@ -34,10 +34,10 @@ def test_idle_clients_survive_the_removal_of_their_only_member(tmp_path: Path) -
             idle.write("/scoped/file", b"text")
             second = cluster.grow()
             with cluster.client(first, cluster.url_of(second), direct=False, deadline_s=WAIT_S_MAX) as admin:
-                admin.cluster_add(second, cluster.peer(second), cluster.url_of(second))
-                admin.cluster_wait()
+                admin.admin.cluster.add(second, cluster.peer(second), cluster.url_of(second))
+                admin.admin.cluster.wait()
                 time.sleep(3 * limits.CLIENT_MEMBERS_SURVEY_S)  # no request may show whether they have noticed
-                admin.cluster_remove("n1")
+                admin.admin.cluster.remove("n1")
             cluster.kill("n1")
 
             idle.write("/scoped/after", b"more")

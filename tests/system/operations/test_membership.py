@@ -19,7 +19,7 @@ from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, 
 from tests.support.http_requests import status_of
 from tests.support.seeds import next_seed
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
-from tests.system.operations.test_state_transfer import SHORT_LOG
+from tests.system.operations.short_log import SHORT_LOG
 
 
 def role(cluster: LocalCluster, node: str, *, seen_by: str | None = None) -> str | None:
@@ -33,7 +33,7 @@ def wait_until_voter(cluster: LocalCluster, node: str) -> None:
 
 def add_member(cluster: LocalCluster, client: Client) -> str:
     node = cluster.grow()
-    assert client.cluster_add(node, cluster.peer(node), cluster.node_urls[node]).role == "learner"
+    assert client.admin.cluster.add(node, cluster.peer(node), cluster.node_urls[node]).role == "learner"
     return node
 
 
@@ -61,7 +61,7 @@ def test_cluster_grows_to_five_members_and_shrinks_to_three_under_load() -> None
             wait_until("writes with five", lambda: ledger.acknowledged >= goal)
             first = cluster.leader()
             for node in (first, next(name for name in ("n1", "n2", "n3") if name != first)):
-                client.cluster_remove(node)
+                client.admin.cluster.remove(node)
                 wait_until(f"{node} to be no member", lambda node=node: role(cluster, node) is None)
             goal = ledger.acknowledged + 20
             wait_until("writes with three", lambda: ledger.acknowledged >= goal)
@@ -86,7 +86,7 @@ def test_member_with_a_wiped_disk_is_rejected_until_it_is_replaced() -> None:
             cluster.start(lost, wait=False)
             wait_until("the refusal", lambda: f"raftfs cluster replace {lost}" in cluster.log_tail(lost, 200))
             assert not next(m for m in status_of(cluster.url)["members"] if m["id"] == lost)["reachable"]
-            client.cluster_replace(lost)
+            client.admin.cluster.replace(lost)
             wait_until_voter(cluster, lost)
             goal = ledger.acknowledged + 20
             wait_until("writes afterwards", lambda: ledger.acknowledged >= goal)
@@ -116,7 +116,7 @@ def test_wiped_member_cannot_elect_a_leader_that_lacks_acknowledged_writes() -> 
         assert status_of(cluster.node_urls[lagging])["term"] == term
         cluster.start(leader)
         assert client.read("/precious") == b"acknowledged"
-        client.cluster_replace(emptied)
+        client.admin.cluster.replace(emptied)
         wait_until_voter(cluster, emptied)
         verify_converged(cluster)
 
@@ -126,16 +126,16 @@ def test_invalid_membership_changes_are_rejected() -> None:
     with run_cluster() as cluster, cluster.client() as client:
         follower = next(node for node in cluster.nodes if node != cluster.leader())
         with pytest.raises(NotFound, match="members are n1, n2, n3"):
-            client.cluster_remove("n9")
+            client.admin.cluster.remove("n9")
         with pytest.raises(Conflict, match="is still running"):
-            client.cluster_replace(follower)
+            client.admin.cluster.replace(follower)
         with pytest.raises(Conflict, match="is already a member"):
-            client.cluster_add(follower, "127.0.0.1:1", "http://127.0.0.1:2")
+            client.admin.cluster.add(follower, "127.0.0.1:1", "http://127.0.0.1:2")
         with pytest.raises(ValueError, match="host:port"):
-            client.cluster_add("n4", "nowhere", "http://127.0.0.1:2")
-        client.cluster_transfer(follower)
+            client.admin.cluster.add("n4", "nowhere", "http://127.0.0.1:2")
+        client.admin.cluster.transfer(follower)
         wait_until(f"{follower} to lead", lambda: cluster.leader() == follower)
-        client.cluster_remove(follower)  # transfers leadership first
+        client.admin.cluster.remove(follower)  # transfers leadership first
         wait_until(f"{follower} to be no member", lambda: role(cluster, follower) is None)
         # A command that waits for a node that never starts fails after its --timeout.
         words = ["cluster", "add", "n4", "--peer", "127.0.0.1:1", "--url", "http://127.0.0.1:2", "--timeout", "2"]
@@ -154,14 +154,14 @@ def test_members_with_new_addresses_keep_their_data() -> None:
         client.write("/before", b"kept")
         moved = next(node for node in cluster.nodes if node != cluster.leader())
         with pytest.raises(Conflict, match="start it with its new address first"):
-            client.cluster_move(moved, peer="127.0.0.1:1")
-        old = next(member for member in client.cluster_status().members if member.id == moved)
+            client.admin.cluster.move(moved, peer="127.0.0.1:1")
+        old = next(member for member in client.admin.cluster.status().members if member.id == moved)
         new = change_peer_ports(cluster, [moved])
         client.write("/meanwhile", b"by the others")
         cluster._spawn(moved)  # start() would regenerate the configuration
-        member = client.cluster_move(moved, new[moved])
+        member = client.admin.cluster.move(moved, new[moved])
         assert (member.peer, member.url, member.uuid) == (new[moved], old.url, old.uuid)
-        client.cluster_wait(timeout=60)
+        client.admin.cluster.wait(timeout=60)
         verify_converged(cluster)
 
         new = change_peer_ports(cluster, cluster.nodes)
@@ -169,8 +169,8 @@ def test_members_with_new_addresses_keep_their_data() -> None:
             cluster._spawn(node)
         cluster.wait_ready()
         for node, peer in new.items():
-            client.cluster_move(node, peer)
-        assert {member.id: member.peer for member in client.cluster_wait(timeout=60).members} == new
+            client.admin.cluster.move(node, peer)
+        assert {member.id: member.peer for member in client.admin.cluster.wait(timeout=60).members} == new
         assert client.read("/before") == b"kept"
         verify_converged(cluster)
 

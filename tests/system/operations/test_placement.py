@@ -65,10 +65,10 @@ def test_files_survive_rebalancing_and_member_replacement_and_removal(cluster: L
     with Client(cluster.url) as client:
         for path, data in list(FILES.items())[:8]:
             client.write(path, data)
-        assert client.cluster_place(copies=3).number == 0
+        assert client.admin.cluster.place(copies=3).number == 0
         for path, data in list(FILES.items())[8:]:
             client.write(path, data)
-        client.cluster_wait(timeout=60)
+        client.admin.cluster.wait(timeout=60)
         chunks = sum(-(-len(data) // (4 * MIB)) for data in FILES.values() if len(data) > 100)
         wait_until("only the holders have copies", lambda: sum(chunk_counts(cluster).values()) == 3 * chunks, 180)
         check_files([*cluster.node_urls.values()], FILES)
@@ -78,15 +78,15 @@ def test_files_survive_rebalancing_and_member_replacement_and_removal(cluster: L
         shutil.rmtree(cluster.data_dir(lost))
         client.write("/while-one-is-away", FILES["/f2"])
         cluster.start(lost, wait=False)
-        client.cluster_replace(lost, timeout=60)
-        client.cluster_wait(timeout=120)
+        client.admin.cluster.replace(lost, timeout=60)
+        client.admin.cluster.wait(timeout=120)
 
         with pytest.raises(Conflict, match="cluster place --without n5"):
-            client.cluster_remove("n5")
-        client.cluster_place(without=["n5"])
-        client.cluster_remove("n5", timeout=120)
+            client.admin.cluster.remove("n5")
+        client.admin.cluster.place(without=["n5"])
+        client.admin.cluster.remove("n5", timeout=120)
         cluster.stop("n5")
-        assert client.cluster_status().slots_short == 0
+        assert client.admin.cluster.status().slots_short == 0
         check_files([cluster.node_urls[node] for node in cluster.nodes if node != "n5"], FILES)
     for node in cluster.nodes[:-1]:
         cluster.stop(node)
@@ -96,10 +96,10 @@ def test_files_survive_rebalancing_and_member_replacement_and_removal(cluster: L
 @pytest.mark.deep
 def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: LocalCluster, tmp_path: Path) -> None:
     with Client(cluster.url) as client:
-        client.cluster_place(copies=3)
+        client.admin.cluster.place(copies=3)
         for path, data in FILES.items():
             client.write(path, data)
-        client.cluster_wait(timeout=60)
+        client.admin.cluster.wait(timeout=60)
     for node in cluster.nodes:
         cluster.kill(node)
     surveys: dict[str, Any] = {}
@@ -120,8 +120,10 @@ def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: L
     cluster.start(other, wait=False)
     joining = next(member for member in surveys[best]["members"] if member["id"] == other)
     with Client(cluster.node_urls[best]) as client:
-        client.cluster_add(other, joining["peer"], joining["url"], timeout=60)
-        wait_until("it votes", lambda: [one.role for one in client.cluster_status().members].count("follower") == 1)
+        client.admin.cluster.add(other, joining["peer"], joining["url"], timeout=60)
+        wait_until(
+            "it votes", lambda: [one.role for one in client.admin.cluster.status().members].count("follower") == 1
+        )
         kept = {path: data for path, data in FILES.items() if path not in lost}
         assert len(kept) >= 5  # the small ones at least
         check_files([cluster.node_urls[best]], kept)
@@ -132,9 +134,9 @@ def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: L
 def test_recovered_data_node_says_why_it_rejects_large_files() -> None:
     with LocalCluster(nodes=3, backfill_period_s=1) as cluster:
         with Client(cluster.url) as client:
-            client.cluster_place(copies=2, witness="n3")
+            client.admin.cluster.place(copies=2, witness="n3")
             client.write("/before", FILES["/f1"])
-            client.cluster_wait(timeout=60)
+            client.admin.cluster.wait(timeout=60)
         for node in cluster.nodes:
             cluster.kill(node)
         recover(cluster, "n1", "--yes")

@@ -6,7 +6,6 @@ import http.client
 import json
 import random
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +13,8 @@ import pytest
 
 from raftfs import limits
 from raftfs.testing import LocalCluster
-from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.commands import run_recover
 from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import fetch, get, leader_of, put, send, sha256, status_of
 
@@ -25,16 +24,6 @@ NON_MEMBER_ERROR = "not a member of this cluster"
 SMALL = {f"/small/{number}": random.randbytes(number * 100) for number in range(20)}
 LARGE = {f"/large/{number}": random.randbytes(9 * MIB + number) for number in range(2)}
 FILES = SMALL | LARGE
-
-
-def run_recover(*words: str, stdin: str = "", code: int = 0) -> str:
-    """Run ``raftfs recover`` and return its output, including stderr if it is expected to fail."""
-    done = subprocess.run(
-        [*raftfs_command(), "recover", *words], input=stdin, env=raftfs_environment(), capture_output=True, text=True,
-        timeout=120, check=False,
-    )  # fmt: skip
-    assert done.returncode == code, f"{done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout if code == 0 else done.stdout + done.stderr
 
 
 class Disaster:

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-import shutil
 import ssl
-import subprocess
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import urljoin
 
@@ -18,16 +15,13 @@ from selenium.webdriver.common.keys import Keys
 from yarl import URL
 
 from raftfs.testing import LocalCluster
-from raftfs.testing.ports import free_ports, is_port_free
-from tests.dashboard.browser import chromium
-from tests.dashboard.helpers import row
+from raftfs.testing.ports import free_ports
 from tests.docs.conftest import code_blocks
-from tests.support.clusters import wait_until
-from tests.support.host_resources import skip_unsupported
-from tests.support.repository import ROOT
+from tests.server.dashboard.browser import chromium
+from tests.server.dashboard.helpers import row
+from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
 
-MANUAL_PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 MIB = 1024 * 1024
 CLIENT_ADDRESS = "127.0.0.2"
 """A local address that is not a trusted proxy."""
@@ -66,23 +60,6 @@ def caddy(folder: Path, port: int, server: str) -> list[str]:
     about = "{\nadmin off\nauto_https disable_redirects\n}\n"
     (folder / "Caddyfile").write_text(about + documented_config("text", folder, port, server))
     return ["caddy", "run", "--config", str(folder / "Caddyfile"), "--adapter", "caddyfile"]
-
-
-@contextmanager
-def running_proxy(command: list[str], folder: Path, port: int) -> Iterator[None]:
-    program = shutil.which(command[0], path="/usr/sbin:/usr/bin:/usr/local/bin")
-    if program is None:
-        skip_unsupported(f"raftfs behind {command[0]} (Debian's package is not here)")
-    with (folder / "log").open("w+") as log:
-        environment = {"HOME": str(folder)}
-        process = subprocess.Popen([program, *command[1:]], stdout=log, stderr=log, env=environment)
-        try:
-            wait_until(f"{command[0]} to listen", lambda: process.poll() is not None or not is_port_free(port))
-            yield
-        finally:
-            process.terminate()
-            process.wait()
-            print((folder / "log").read_text())
 
 
 @pytest.fixture(scope="module")

@@ -21,7 +21,7 @@ DATABASE_FILE_BYTES = sum(size for size in SIZES if size == 30_000)
 async def _rewrite_files(url: str) -> list[bytes]:
     """In each round, write all files and remove those of the previous round. Return the final contents."""
     async with AsyncClient(url, deadline_s=120.0) as client:
-        await client.cluster_configure({"history_age_s": 0})
+        await client.admin.cluster.set_settings({"history_age_s": 0})
         for number in range(ROUNDS):
             live = [random.randbytes(size) for size in SIZES]
             writes = (client.write(f"/{number}/{at}", data, parents=True) for at, data in enumerate(live))

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import time
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -12,8 +10,7 @@ from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, verify_converged, wait_until
 from tests.support.seeds import next_seed
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
-
-SHORT_LOG: dict[str, Any] = {"journal_segment_bytes": 128 * 1024, "journal_segments_kept": 3}
+from tests.system.operations.short_log import SHORT_LOG, oldest_segment
 
 
 def make_follower_lag(cluster: LocalCluster, ledger: WriteLedger) -> str:
@@ -25,10 +22,6 @@ def make_follower_lag(cluster: LocalCluster, ledger: WriteLedger) -> str:
         others = [cluster.data_dir(node) / "journal" for node in cluster.nodes if node != away]
         wait_until("the logs to be cut", lambda: all(oldest_segment(log) > 8 for log in others))
     return away
-
-
-def oldest_segment(journal: Path) -> int:
-    return min(int(path.stem) for path in journal.glob("*.segment"))
 
 
 def assert_no_lost_writes(cluster: LocalCluster, ledger: WriteLedger) -> None:

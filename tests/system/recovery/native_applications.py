@@ -17,7 +17,7 @@ import pytest
 from raftfs import Client, LifecycleRule, errors
 from raftfs.common.protocol.headers import WANTS_AUTHORS
 from raftfs.models.buckets import CorsRule, HistoryPolicy, PublicAccessBlock
-from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 from tests.support.http_requests import send
 from tests.system.recovery.responses import Responses, fingerprint
 
@@ -50,7 +50,7 @@ class MountUser:
         self._scratch = scratch
         self._token_file = scratch / "laptop.token"
         self._token_file.touch(0o600)
-        self._token_file.write_text(admin.token_create("laptop", ["writer:/home"], expires_s=30 * _DAY_S))
+        self._token_file.write_text(admin.admin.tokens.create("laptop", ["writer:/home"], expires_s=30 * _DAY_S))
 
     def first_round(self) -> None:
         with self._mounted(self._url) as home:
@@ -105,7 +105,7 @@ class LeaseHolder:
     """A job that runs under a lease. Like an external system, it remembers the highest numbers that it has seen."""
 
     def __init__(self, admin: Client) -> None:
-        self._token = admin.token_create("scheduler", ["writer:/jobs"])
+        self._token = admin.admin.tokens.create("scheduler", ["writer:/jobs"])
         self._highest_fencing_token = 0
         self._highest_revision = 0
 
@@ -130,34 +130,34 @@ class Team:
     def __init__(self, admin: Client, url: str) -> None:
         self._admin = admin
         self._url = url
-        self._tokens = {"auditor": admin.token_create("auditor", ["admin:/"])}
+        self._tokens = {"auditor": admin.admin.tokens.create("auditor", ["admin:/"])}
         self._links: dict[str, str] = {}
 
     def first_round(self) -> None:
         admin = self._admin
-        admin.cluster_configure({"history_versions": 7, "session_s": 2 * _DAY_S})
+        admin.admin.cluster.set_settings({"history_versions": 7, "session_s": 2 * _DAY_S})
         admin.mkdir("/team/wiki", parents=True)
-        admin.set_history_policy("/team/wiki", HistoryPolicy(age_s=400 * _DAY_S))
-        admin.set_quota("/team", bytes_max=100_000)
-        admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
+        admin.admin.history_policies.set("/team/wiki", HistoryPolicy(age_s=400 * _DAY_S))
+        admin.admin.quotas.set("/team", bytes_max=100_000)
+        admin.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
         with self._signed_in(self._url) as person:
-            self._tokens["personal key"] = person.key_create("tablet").secret
-        self._tokens["revoked"] = admin.token_create("intern", ["reader:/team"], requests_per_s=100)
+            self._tokens["personal key"] = person.auth.create_key("tablet").secret
+        self._tokens["revoked"] = admin.admin.tokens.create("intern", ["reader:/team"], requests_per_s=100)
         self._work(1)
-        admin.snapshot_create("mistake")
+        admin.snapshots.create("mistake")
 
     def second_round(self) -> None:
         admin = self._admin
-        admin.set_cluster_cors(["https://intranet.example"])
-        admin.set_bucket("assets", cors=[CorsRule(origins=["https://shop.example"], methods=["GET"])])
-        admin.set_bucket("records", public_access_block=PublicAccessBlock(block_public_policy=True))
-        admin.set_lifecycle("/team/wiki", [LifecycleRule(id="scratch", prefix="scratch", expire_s=7 * _DAY_S)])
-        admin.certificate_allow("build-server", ["reader:/team"])
-        admin.token_revoke("intern")
-        admin.unshare(self._links["plain 1"])
-        admin.snapshot_delete("mistake")
+        admin.admin.cluster.set_cors(["https://intranet.example"])
+        admin.buckets.set("assets", cors=[CorsRule(origins=["https://shop.example"], methods=["GET"])])
+        admin.buckets.set("records", public_access_block=PublicAccessBlock(block_public_policy=True))
+        admin.admin.lifecycle.set("/team/wiki", [LifecycleRule(id="scratch", prefix="scratch", expire_s=7 * _DAY_S)])
+        admin.admin.tokens.allow_certificate("build-server", ["reader:/team"])
+        admin.admin.tokens.revoke("intern")
+        admin.shares.delete(self._links["plain 1"])
+        admin.snapshots.delete("mistake")
         admin.write("/team/press/release", b"news", parents=True)
-        admin.share("/team/press", public=True)
+        admin.shares.create("/team/press", public=True)
         self._work(2)
         admin.remove("/team/wiki/page-1")
         admin.write("/team/plan", b"after the last snapshot")
@@ -171,12 +171,12 @@ class Team:
         admin = self._admin
         for draft in range(2):  # S3 derives the ETags of these versions, as it did not write them
             admin.write(f"/documents/scan-{number}", b"scan %d" % draft)
-        self._links[f"plain {number}"] = admin.share(f"/team/report-{number}")
-        self._links[f"protected {number}"] = admin.share("/team/plan", password=_LINK_PASSWORD)
+        self._links[f"plain {number}"] = admin.shares.create(f"/team/report-{number}")
+        self._links[f"protected {number}"] = admin.shares.create("/team/plan", password=_LINK_PASSWORD)
         report = admin.stat(f"/team/report-{number}")
-        self._links[f"pinned {number}"] = admin.share(report.path, revision=report.revision)
+        self._links[f"pinned {number}"] = admin.shares.create(report.path, revision=report.revision)
         admin.write("/team/temporary", b"only in snapshot %d" % number)
-        admin.snapshot_create(f"quarter-{number}", expires_s=30 * _DAY_S, locked=number == 1)
+        admin.snapshots.create(f"quarter-{number}", expires_s=30 * _DAY_S, locked=number == 1)
         admin.remove("/team/temporary")
 
     def record(self, responses: Responses, url: str) -> None:
@@ -222,9 +222,9 @@ class Team:
             with pytest.raises(errors.QuotaExceeded):
                 person.write("/team/too-large", bytes(100_000))
         with Client([url], token=self._tokens["auditor"]) as auditor, pytest.raises(errors.ObjectLocked):
-            auditor.snapshot_delete("quarter-1")
+            auditor.snapshots.delete("quarter-1")
 
     def _signed_in(self, url: str) -> Client:
         with Client([url]) as anonymous:
-            session = anonymous.sign_in_with_device("company", anonymous.device_authorization("company"))
+            session = anonymous.auth.login_with_device("company", anonymous.auth.start_device_login("company"))
         return Client([url], token=session.secret)

@@ -26,8 +26,8 @@ def empty_cluster(directory: Path, issuer: Issuer | None = None) -> Iterator[Loc
     options = {"providers": [issuer.provider()]} if issuer else {}
     with run_cluster(directory, nodes=1, s3=True, auth=True, **options) as cluster:
         with cluster.client() as root:
-            wait_until("the newest data format", lambda: root.cluster_status().format == FORMAT_VERSION)
-            root.token_revoke(cluster.s3_environment["AWS_ACCESS_KEY_ID"])
+            wait_until("the newest data format", lambda: root.admin.cluster.status().format == FORMAT_VERSION)
+            root.admin.tokens.revoke(cluster.s3_environment["AWS_ACCESS_KEY_ID"])
         yield cluster
 
 
@@ -82,7 +82,7 @@ def raftfs_site(directory: Path, issuer: Issuer) -> Iterator[RaftfsSite]:
 
 
 def create_key(root: Client, name: str, grant: str) -> AccessKey:
-    return AccessKey(name, root.token_create(name, [grant], s3=True))
+    return AccessKey(name, root.admin.tokens.create(name, [grant], s3=True))
 
 
 class MinioSite:

@@ -44,7 +44,7 @@ def test_applications_continue_after_a_restore_and_after_a_failover(
 
 def paused_rules(cluster: LocalCluster) -> list[str]:
     with cluster.client() as root:
-        return [rules.path for rules in root.lifecycle_list() if rules.paused]
+        return [rules.path for rules in root.admin.lifecycle.list() if rules.paused]
 
 
 def check_comparison_finds_planted_changes(site: RaftfsSite, cluster: LocalCluster, recorded: Responses) -> None:
@@ -55,9 +55,9 @@ def check_comparison_finds_planted_changes(site: RaftfsSite, cluster: LocalClust
     s3.put_object_legal_hold(**held.address, LegalHold={"Status": "OFF"})
     s3.delete_bucket_policy(Bucket="assets")
     with cluster.client() as root:
-        root.snapshot_delete("quarter-2")
-        root.person_revoke("company:u1")
-        root.set_quota("/team", bytes_max=100_001)
+        root.snapshots.delete("quarter-2")
+        root.admin.tokens.revoke_person("company:u1")
+        root.admin.quotas.set("/team", bytes_max=100_001)
 
     found = {(one.request, one.field) for one in recorded.differences(site.record(cluster), AFTER_RECOVERY)}
     assert found >= {

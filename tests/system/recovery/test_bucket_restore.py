@@ -47,7 +47,7 @@ class Store:
         return StoredVersion(bucket, key, written.get("VersionId", "null"), written["ETag"], data)
 
     def versioned_bucket(self, bucket: str, *contents: bytes) -> list[StoredVersion]:
-        self.root.create_bucket(bucket, versioning="Enabled")
+        self.root.buckets.create(bucket, versioning="Enabled")
         return [self.put(bucket, "key", data) for data in contents]
 
     def back_up(self, directory: Path) -> str:
@@ -102,8 +102,8 @@ def test_buckets_come_back_complete(store: Store, other: Store, operator: Operat
     erased = application.stored["signed 1"]
     operator.create_backup(store.cluster).run()
     application.second_round()
-    store.root.set_quota("/documents", files_max=1)  # already exceeded
-    store.root.set_history_policy("/documents/drafts", HistoryPolicy(versions=7))
+    store.root.admin.quotas.set("/documents", files_max=1)  # already exceeded
+    store.root.admin.history_policies.set("/documents/drafts", HistoryPolicy(versions=7))
     operator.create_backup(store.cluster).run()
     recorded = record_buckets(store.url, store.key, BUCKETS)
     stored = list(application.stored.values())
@@ -117,9 +117,9 @@ def test_buckets_come_back_complete(store: Store, other: Store, operator: Operat
         assert str(writes.result()).encode() == other.root.read("/busy/counter")
         assert restored.returncode == 0, restored.stderr
         assert "not restored" not in restored.stderr
-        assert [(one.path, one.paused) for one in other.root.lifecycle_list()] == [("/documents", True)]
-        assert other.root.bucket("documents") == store.root.bucket("documents").model_copy(
-            update={"revision": other.root.bucket("documents").revision}
+        assert [(one.path, one.paused) for one in other.root.admin.lifecycle.list()] == [("/documents", True)]
+        assert other.root.buckets.show("documents") == store.root.buckets.show("documents").model_copy(
+            update={"revision": other.root.buckets.show("documents").revision}
         )
         assert other.root.admin.history_policies.show("/documents/drafts").policy == HistoryPolicy(versions=7)
         other.root.admin.lifecycle.resume("/documents")
@@ -134,11 +134,11 @@ def test_buckets_come_back_complete(store: Store, other: Store, operator: Operat
         store.assert_reads([one for one in stored if one.bucket == "documents"], "documents-again")
 
     with subtests.test("where they were deleted"):
-        store.root.set_quota("/documents")
+        store.root.admin.quotas.set("/documents")
         store.put("documents", "contract-1", b"after the backup")
         store.put("documents", "new", b"after the backup")
-        store.root.delete_bucket("documents", force=True)
-        store.root.delete_bucket("paused", force=True)
+        store.root.buckets.delete("documents", force=True)
+        store.root.buckets.delete("paused", force=True)
         store.root.remove("/assets", recursive=True)  # leaves its policy
         operator.restore_buckets(store.cluster, ["documents", "paused", "assets"]).run()
         store.root.admin.lifecycle.resume("/documents")
@@ -186,9 +186,9 @@ def test_versions_of_the_deleted_bucket_do_not_displace_restored_ones(store: Sto
         tx.mkdir("/aged")
         tx.revision_floor = store.root.revision() + 100_000  # in a young cluster, the writer itself leaves enough room
     saved = store.versioned_bucket("limited", *(bytes([number]) for number in range(12)))
-    store.root.set_history_policy("/limited", HistoryPolicy(versions=12))
+    store.root.admin.history_policies.set("/limited", HistoryPolicy(versions=12))
     store.back_up(tmp_path / "b")
-    store.root.delete_bucket("limited", force=True)
+    store.root.buckets.delete("limited", force=True)
     assert store.restore(tmp_path / "b", "/limited").versions == 11
     store.assert_reads([*saved, store.put("limited", "key", b"afterwards")])
 
@@ -246,12 +246,12 @@ def test_buckets_are_restored_from_backups_of_earlier_releases(release: str, oth
 def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Path) -> None:
     store.versioned_bucket("private")
     saved = store.put("private", "key", b"secret", ACL="public-read")
-    store.root.cluster_configure({"ignore_public_acls": 1})
+    store.root.admin.cluster.set_settings({"ignore_public_acls": 1})
     try:
         assert store.anonymous_status("/private/key") == 403
         store.back_up(tmp_path / "b")
     finally:
-        store.root.cluster_configure({"ignore_public_acls": 0})
+        store.root.admin.cluster.set_settings({"ignore_public_acls": 0})
     other.s3.create_bucket(Bucket="private")
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::private/*"}
     other.s3.put_bucket_policy(Bucket="private", Policy=json.dumps({"Statement": statement}))
@@ -268,28 +268,28 @@ def test_nothing_private_becomes_public(store: Store, other: Store, tmp_path: Pa
 
 def test_the_clusters_rules_and_policies_delete_nothing(store: Store, tmp_path: Path) -> None:
     saved = store.versioned_bucket("expired", b"first", b"second")
-    store.root.set_history_policy("/expired", HistoryPolicy(versions=1))
+    store.root.admin.history_policies.set("/expired", HistoryPolicy(versions=1))
     store.back_up(tmp_path / "b")
-    store.root.set_history_policy("/expired", HistoryPolicy())
+    store.root.admin.history_policies.set("/expired", HistoryPolicy())
     store.root.rename("/expired", "/expired-away")
     with pytest.raises(errors.Conflict, match="history policy for /expired could delete"):
         store.restore(tmp_path / "b", "/expired")
 
-    store.root.set_lifecycle("/", [LifecycleRule(id="all", prefix="due/", expire_at_ms=0)])
+    store.root.admin.lifecycle.set("/", [LifecycleRule(id="all", prefix="due/", expire_at_ms=0)])
     try:
         with pytest.raises(errors.Conflict, match="lifecycle pause /"):
             store.restore(tmp_path / "b", "/expired", to="/due")
         store.root.admin.lifecycle.pause("/")
         store.restore(tmp_path / "b", "/expired", to="/due")
     finally:
-        store.root.set_lifecycle("/", [])
+        store.root.admin.lifecycle.set("/", [])
     store.assert_reads(saved, "due")
 
 
 def test_other_restores_say_how_to_get_everything(store: Store, tmp_path: Path) -> None:
     saved = store.versioned_bucket("present", b"first", b"second")
     store.back_up(tmp_path / "b")
-    writer = store.root.token_create("writer", ["writer:/"])
+    writer = store.root.admin.tokens.create("writer", ["writer:/"])
     for reason, options in [("/present exists", {}), ("requires admin:/", {"to": "/written", "token": writer})]:
         done = store.restore(tmp_path / "b", "/present", **options)
         assert "1 old version" in "".join(done.notes)
@@ -303,8 +303,8 @@ def test_other_restores_say_how_to_get_everything(store: Store, tmp_path: Path) 
 def test_single_versions_are_read_without_a_cluster(store: Store, tmp_path: Path) -> None:
     (deleted,) = store.versioned_bucket("single", b"deleted")
     marker = store.s3.delete_object(Bucket="single", Key="key")["VersionId"]
-    store.root.create_bucket("unversioned")
-    store.root.set_history_policy("/unversioned", HistoryPolicy(versions=5))
+    store.root.buckets.create("unversioned")
+    store.root.admin.history_policies.set("/unversioned", HistoryPolicy(versions=5))
     for data in (b"old", b"new"):
         store.put("unversioned", "key", data)
     store.back_up(tmp_path / "b")

@@ -12,8 +12,8 @@ from deltalake import DeltaTable, QueryBuilder, write_deltalake
 
 from raftfs import LocalCluster
 from tests.system.recovery.s3_applications import AccessKey
+from tests.system.recovery.site_comparison import describe, replicate
 from tests.system.recovery.sites import empty_cluster
-from tests.system.recovery.test_deletions import describe, replicate
 
 
 class Sites(NamedTuple):
@@ -28,7 +28,7 @@ class Sites(NamedTuple):
 @pytest.fixture
 def sites(tmp_path) -> Iterator[Sites]:
     with empty_cluster(tmp_path / "a") as old, empty_cluster(tmp_path / "b") as new, old.client() as root:
-        yield Sites(old, new, AccessKey("owner", root.token_create("owner", ["admin:/"], s3=True)))
+        yield Sites(old, new, AccessKey("owner", root.admin.tokens.create("owner", ["admin:/"], s3=True)))
 
 
 class Lake:
@@ -125,7 +125,7 @@ def test_a_directory_is_a_bucket_if_either_site_created_or_wrote_it_through_s3(s
     old = sites.key.client(sites.old.url_of("s3"))
     new = sites.key.client(sites.new.url_of("s3"))
     with sites.old.client() as root, sites.new.client() as promoted:
-        creator = AccessKey("creator", root.token_create("creator", ["create-bucket,list:/"], s3=True))
+        creator = AccessKey("creator", root.admin.tokens.create("creator", ["create-bucket,list:/"], s3=True))
         creator.client(sites.old.url_of("s3")).create_bucket(Bucket="created")
         for name in names[2:]:  # like the buckets of release 0.4.0, these have no mark
             root.write(f"/{name}/file", b"", parents=True)

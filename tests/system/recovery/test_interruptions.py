@@ -16,7 +16,7 @@ from tests.support.clusters import wait_until
 from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.issuer import Issuer
-from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.support.small_disks import DISK_BYTES, small_disk
 from tests.system.recovery.exclusions import AFTER_IMPORT, AFTER_RECOVERY
 from tests.system.recovery.procedures import Command, Operator
 from tests.system.recovery.responses import Responses
@@ -104,7 +104,7 @@ def run_out_of_space(command: Command, cluster: LocalCluster) -> None:
         assert "accepts no new data" in done.stderr, done.stderr
         assert "Traceback" not in done.stderr, done.stderr
     with cluster.client() as root:
-        wait_until("the node to notice the free space", lambda: not root.cluster_status().members[0].full)
+        wait_until("the node to notice the free space", lambda: not root.admin.cluster.status().members[0].full)
 
 
 def wait_for_space(command: Command, cluster: LocalCluster) -> None:
@@ -123,10 +123,10 @@ def wait_for_space(command: Command, cluster: LocalCluster) -> None:
 def expire_temporary_snapshots(cluster: LocalCluster) -> None:
     """A killed replicator leaves the snapshots that pin its revisions, which would expire after some minutes."""
     with cluster.client() as root:
-        for snapshot in root.snapshot_list():
+        for snapshot in root.snapshots.list():
             if snapshot.name.startswith(HOLD_PREFIX):
                 assert snapshot.expires_ms is not None
-                root.snapshot_delete(snapshot.name)
+                root.snapshots.delete(snapshot.name)
 
 
 def kill_halfway(command: Command, cluster: LocalCluster) -> None:

@@ -61,9 +61,9 @@ class Site:
         self.versions: dict[str, bytes] = {}
         self._cluster = cluster
         with cluster.client() as root:
-            wait_until("the newest data format", lambda: root.cluster_status().format == FORMAT_VERSION)
-            self.key = AccessKey("owner", root.token_create("owner", ["admin:/"], s3=True))
-            host.use_token(root.token_create("backup", ["reader:/"]))
+            wait_until("the newest data format", lambda: root.admin.cluster.status().format == FORMAT_VERSION)
+            self.key = AccessKey("owner", root.admin.tokens.create("owner", ["admin:/"], s3=True))
+            host.use_token(root.admin.tokens.create("backup", ["reader:/"]))
         self._s3 = self.key.client(cluster.url_of("s3"))
         self._s3.create_bucket(Bucket="documents")
         self._s3.put_bucket_versioning(Bucket="documents", VersioningConfiguration={"Status": "Enabled"})

@@ -19,7 +19,7 @@ from raftfs.copying import backup
 from raftfs.copying.replication import follow
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from tests.portable.conftest import ROOT_TOKEN, Clusters
+from tests.copying.portable.conftest import ROOT_TOKEN, Clusters
 from tests.support.s3_requests import Key, Request
 from tests.support.seeds import choose_seed
 from tests.support.stages import quick_first
@@ -95,7 +95,7 @@ class Sites(NamedTuple):
 
     async def start(self, name: str) -> Site:
         fs = await self.clusters.start(name)
-        secret = await fs.token_create(name, ["admin:/"], s3=True)
+        secret = await fs.admin.tokens.create(name, ["admin:/"], s3=True)
         keys = AccessKeyCache(Options(fs.options.endpoints, token=ROOT_TOKEN))
         gateway = await self.stack.enter_async_context(S3Server(S3Config("127.0.0.1:0"), keys))
         return Site(fs, Key(gateway.url, name, secret))
@@ -182,15 +182,15 @@ class Workload:
         await self._site.send("DELETE", f"/{bucket}", headers={"x-minio-force-delete": "true"})
 
     async def restore_bucket(self, bucket: str, _key: str) -> None:
-        await self._site.fs.undelete(f"/{bucket}")
+        await self._site.fs.trash.restore(f"/{bucket}")
 
     async def restore_part(self, bucket: str, key: str) -> None:
-        await self._site.fs.undelete(f"/{bucket}/{key.partition('/')[0]}")
+        await self._site.fs.trash.restore(f"/{bucket}/{key.partition('/')[0]}")
 
     async def rewind_bucket(self, bucket: str, _key: str) -> None:
         revision = self._rng.choice(self._revisions)
         print("   ", revision)
-        await self._site.fs.undelete(f"/{bucket}", revision=revision, replace=True)
+        await self._site.fs.trash.restore(f"/{bucket}", revision=revision, replace=True)
 
     async def take_over(self, bucket: str, _key: str) -> None:
         """Rename the other bucket to this name."""
@@ -253,6 +253,7 @@ async def check_restores_of_bucket(
         assert await site.list_versions(target, page_size=1) == moved_listing
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("number", quick_first(len(REGRESSIONS), dict.fromkeys([*REGRESSIONS, *range(40)])))
 async def test_restores_and_standby_have_the_versions_of_the_source(sites: Sites, tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{choose_seed()} {number}")

@@ -21,6 +21,12 @@ SPARE_BUCKETS = {"app": "app-new", "app2": "spare", f"{USER}-data": f"{USER}-new
 Case = tuple[str, str]
 """A directory or bucket, and the name of a request."""
 
+MISSING_FROM_MINIO = (
+    "BucketOwnershipControls", "PublicAccessBlock", "PutBucketAccelerateConfiguration", "PutBucketLogging",
+    "PutBucketRequestPayment", "DELETE ?website",
+)  # fmt: skip
+"""MinIO rejects or ignores these without checking permissions, or takes them for another operation."""
+
 
 class Server:
     def __init__(self, url: str) -> None:

@@ -9,8 +9,8 @@ import urllib3
 
 from raftfs import Client
 from raftfs.common.buckets import PublicAccessBlock
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 def test_mc_anonymous_sets_reads_back_and_removes_policies(run: Shell, fs: Client) -> None:
@@ -62,50 +62,50 @@ def site(run: Shell, fs: Client) -> Site:
 
 def test_mc_sees_and_ends_a_public_acl(site: Site, run: Shell, fs: Client) -> None:
     for options, shown in (({}, "download"), ({"expires_s": 3600}, "download"), ({"listing": False}, "custom")):
-        fs.share(site.path, public=True, **options)
+        fs.shares.create(site.path, public=True, **options)
         assert (site.shown(), site.readable()) == (shown, ["top", "dir/a"])
         run("mc anonymous set none r/$BUCKET")
-        assert (site.shown(), site.readable(), fs.bucket(run.bucket).is_public) == ("private", [], False)
+        assert (site.shown(), site.readable(), fs.buckets.show(run.bucket).is_public) == ("private", [], False)
 
-    fs.share(site.path, public=True)
+    fs.shares.create(site.path, public=True)
     run("mc anonymous set download r/$BUCKET")
-    assert fs.bucket(run.bucket).public
+    assert fs.buckets.show(run.bucket).public
     run("mc anonymous set none r/$BUCKET")
     assert site.readable() == []
 
 
 def test_mc_keeps_other_statements_when_it_ends_the_acl(site: Site, run: Shell, fs: Client) -> None:
     run("mc anonymous set download r/$BUCKET/dir/")
-    fs.share(site.path, public=True)
+    fs.shares.create(site.path, public=True)
     run("mc anonymous set none r/$BUCKET")
     assert (site.shown(), site.readable()) == ("custom", ["dir/a"])
 
 
 def test_mc_does_not_revive_a_suspended_acl(site: Site, run: Shell, fs: Client) -> None:
-    fs.share(site.path, public=True)
-    fs.set_bucket(run.bucket, public_access_block=PublicAccessBlock(ignore_public_acls=True))
+    fs.shares.create(site.path, public=True)
+    fs.buckets.set(run.bucket, public_access_block=PublicAccessBlock(ignore_public_acls=True))
     assert site.shown() == "private"
     run("mc anonymous set download r/$BUCKET/dir/")
-    fs.set_bucket(run.bucket, public_access_block=None)
+    fs.buckets.set(run.bucket, public_access_block=None)
     assert site.readable() == ["dir/a"]
 
 
 def test_mc_fails_if_a_share_stays_in_effect(site: Site, run: Shell, fs: Client) -> None:
-    fs.share(f"{site.path}/dir", public=True)
+    fs.shares.create(f"{site.path}/dir", public=True)
     for target in ("r/$BUCKET", "r/$BUCKET/dir", "r/$BUCKET/dir/"):
         assert f"raftfs bucket set {run.bucket} --private" in site.error_of(f"none {target}")
-    fs.unshare(f"{site.path}/dir")
+    fs.shares.delete(f"{site.path}/dir")
 
-    fs.share(site.path, public=True, expires_s=3600)
+    fs.shares.create(site.path, public=True, expires_s=3600)
     assert "changes nothing" in site.error_of("none r/$BUCKET/dir/")
     assert "would outlast" in site.error_of("download r/$BUCKET/dir/")
-    fs.unshare(site.path)
+    fs.shares.delete(site.path)
 
     for listing in (True, False):
-        fs.share("/", public=True, listing=listing)
+        fs.shares.create("/", public=True, listing=listing)
         try:
             assert site.shown() != "private"
             assert "raftfs share delete /" in site.error_of("none r/$BUCKET")
         finally:
-            fs.unshare("/")
+            fs.shares.delete("/")
     assert site.readable() == []

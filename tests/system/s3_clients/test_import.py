@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import gzip
 import hashlib
@@ -12,18 +11,16 @@ import random
 import shutil
 from collections.abc import Iterator
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import unquote
 
 import boto3
 import pytest
 from aiohttp import web
 
-from raftfs import AsyncClient, Client, LocalCluster, errors, limits
+from raftfs import Client, LocalCluster, errors, limits
 from raftfs.client.blocking.loop_thread import EventLoopThread
-from raftfs.copying.migration import Difference, ImportReport, S3Source, import_buckets
 from raftfs.copying.migration.report import (
     CHANGED_IN_TARGET,
     DELETED_AT_SOURCE,
@@ -37,20 +34,11 @@ from tests.support.scripted_server import ScriptedServer
 from tests.support.seeds import choose_seed
 from tests.system.recovery import programs
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
+from tests.system.s3_clients.migrations import ODD_KEYS, Migration, Minio, changes, gateway, in_days
 
-ODD_KEYS = [
-    "plain", "näme/日本語 😀.txt", "cafe\u0301", "caf\u00e9", " leading and trailing ", "a+b", "a b", "a%2Bb", "100%",
-    "q?x=1&y#z", "<&>\"'", "tab\tand\nnewline", "\x01control", "x" * 255, "dir-1", "dir.1", "dir/file", "dir0",
-    "folder/", "full/", "full/file", "ä/" * 100 + "deep",
-]  # fmt: skip
-
-
-class Minio(NamedTuple):
-    url: str
-    s3: Any
-    drive: Path
+__all__ = ["gateway"]  # a fixture
 
 
 @pytest.fixture(scope="module")
@@ -62,76 +50,6 @@ def minio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Minio]:
         closing(boto3.client("s3", **options)) as s3,
     ):
         yield Minio(options["endpoint_url"], s3, directory / "data")
-
-
-class Migration:
-    """One bucket on both servers. ``old`` and ``new`` are their S3 clients, and ``differences`` has the reason for each
-    name that the last run has reported."""
-
-    def __init__(self, minio: Minio, cluster: LocalCluster, new: Any, bucket: str) -> None:
-        self._cluster = cluster
-        self.url = minio.url
-        self.old = minio.s3
-        self.new = new
-        self.bucket = bucket
-        self.key = (servers.KEY, servers.SECRET)
-        self.differences: dict[str, str] = {}
-
-    def create(self, *, versioning: bool = False, object_lock: bool = False) -> None:
-        self.old.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=object_lock)
-        if versioning:
-            self.old.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
-
-    def put(self, key: str, data: bytes = b"data", **options: Any) -> dict[str, str]:
-        """Write to MinIO, and return the arguments that address this version."""
-        written = self.old.put_object(Bucket=self.bucket, Key=key, Body=data, **options)
-        version = {"VersionId": written["VersionId"]} if "VersionId" in written else {}
-        return {"Bucket": self.bucket, "Key": key, **version}
-
-    def delete(self, key: str) -> dict[str, Any]:
-        return self.old.delete_object(Bucket=self.bucket, Key=key)
-
-    def run(self, **options: Any) -> ImportReport:
-        self.differences = {}
-        return asyncio.run(self._run(options))
-
-    async def _run(self, options: dict[str, Any]) -> ImportReport:
-        source = S3Source(self.url, access_key=self.key[0], secret=self.key[1], attempts=2)
-        async with source, AsyncClient(self._cluster.url, token=f"@{self._cluster.token}") as client:
-            return await import_buckets(client, source, [self.bucket], on_difference=self._record, **options)
-
-    def _record(self, difference: Difference) -> None:
-        name = difference.name.removeprefix(self.bucket)[1:]
-        self.differences[name] = " | ".join(filter(None, [self.differences.get(name), difference.reason]))
-
-    def listing(self, s3: Any) -> list[tuple[Any, ...]]:
-        fields = ("Key", "VersionId", "IsLatest", "LastModified", "ETag", "Size")
-        pages = list(s3.get_paginator("list_object_versions").paginate(Bucket=self.bucket))
-        entries = [one for kind in ("Versions", "DeleteMarkers") for page in pages for one in page.get(kind, ())]
-        return [tuple(entry.get(field) for field in fields) for entry in entries]
-
-    def keys_in_raftfs(self) -> list[str]:
-        return [entry["Key"] for entry in self.new.list_objects_v2(Bucket=self.bucket).get("Contents", ())]
-
-    def read(self, key: str) -> bytes:
-        return self.new.get_object(Bucket=self.bucket, Key=key)["Body"].read()
-
-    def assert_complete(self) -> None:
-        """Check that the last run has left nothing different, and that another one would have nothing to do."""
-        assert self.differences == {}
-        assert self.listing(self.new) == self.listing(self.old)
-        self.run(verify=True)
-        assert self.differences == {}
-        repeated = self.run()
-        assert (changes(repeated), repeated.read_bytes, self.differences) == ((0, 0, 0), 0, {})
-
-
-@pytest.fixture(scope="module")
-def gateway(cluster: LocalCluster) -> Iterator[Any]:
-    variables = cluster.s3_environment
-    options = {name.lower(): variables[name] for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")}
-    with closing(boto3.client("s3", endpoint_url=cluster.url_of("s3"), region_name="us-east-1", **options)) as s3:
-        yield s3
 
 
 @pytest.fixture
@@ -150,16 +68,8 @@ def mc(run: Shell, minio: Minio, migration: Migration) -> Shell:
     return run
 
 
-def changes(report: ImportReport) -> tuple[int, int, int]:
-    return report.copied, report.updated, report.deleted
-
-
 def tag_set(**tags: str) -> dict[str, Any]:
     return {"TagSet": [{"Key": key, "Value": value} for key, value in tags.items()]}
-
-
-def in_days(days: int) -> datetime:
-    return datetime.now(UTC).replace(microsecond=0) + timedelta(days=days)
 
 
 # Keys and attributes
@@ -470,7 +380,7 @@ def test_bucket_that_is_in_use_is_left_alone(migration: Migration, fs: Client) -
     migration.run(delete=True)
     assert "--overwrite" in migration.differences[""]
     assert migration.keys_in_raftfs() == ["ours"]
-    assert fs.bucket(migration.bucket).versioning is None
+    assert fs.buckets.show(migration.bucket).versioning is None
 
     migration.run(overwrite=True)
     assert migration.keys_in_raftfs() == ["ours", "theirs"]
@@ -528,10 +438,10 @@ def test_configuration(migration: Migration, mc: Shell, fs: Client, cluster: Loc
     statuses = [send(cluster.url_of("s3"), "GET", f"/{bucket}/{key}").status for key in ("avatar", "upload")]
     assert statuses == [403, 403]
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/public/logo").status == 200
-    imported = fs.bucket(bucket)
+    imported = fs.buckets.show(bucket)
     assert (imported.object_lock.mode, imported.object_lock.years) == ("governance", 7)
     assert (imported.quota.bytes_max, imported.tags) == (1024**3, {"team": "legal"})
-    rules = fs.lifecycle(f"/{bucket}")
+    rules = fs.admin.lifecycle.show(f"/{bucket}")
     assert (rules.paused, [rule.noncurrent_s for rule in rules.rules]) == (True, [90 * 86_400])
 
     migration.old.delete_bucket_policy(Bucket=bucket)
@@ -539,7 +449,7 @@ def test_configuration(migration: Migration, mc: Shell, fs: Client, cluster: Loc
     migration.run()
     assert migration.differences.keys() == {"upload"}
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/public/logo").status == 403
-    assert fs.lifecycle(f"/{bucket}").rules == []
+    assert fs.admin.lifecycle.show(f"/{bucket}").rules == []
 
 
 def test_policy_never_grants_more(migration: Migration, mc: Shell, cluster: LocalCluster) -> None:
@@ -717,7 +627,7 @@ def test_command(migration: Migration, cluster: LocalCluster, fs: Client, tmp_pa
 
     migration.delete("bad\x1b[2J/")
     assert attempt("--verify")[0] == 1
-    code, text = attempt(RAFTFS_TOKEN=fs.token_create("import-writer", ["writer:/"]))
+    code, text = attempt(RAFTFS_TOKEN=fs.admin.tokens.create("import-writer", ["writer:/"]))
     assert (code, "requires admin:/" in text) == (7, True)
     code, text = attempt(AWS_SECRET_ACCESS_KEY="wrong")
     assert (code, "AWS_SECRET_ACCESS_KEY" in text, "raftfs login" in text) == (7, True, False)

@@ -29,7 +29,7 @@ from raftfs.copying.migration.report import DELETED_AT_SOURCE
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from tests.s3.conftest import Endpoint, run_endpoint
+from tests.interfaces.s3.conftest import Endpoint, run_endpoint
 from tests.support.failing_proxy import failing_proxy
 from tests.support.scripted_server import ScriptedServer
 from tests.system.s3_clients import servers

@@ -25,7 +25,7 @@ from raftfs.copying.migration.seaweedfs_listing import SeaweedfsListing
 from tests.support.http_requests import send
 from tests.system.recovery import programs
 from tests.system.s3_clients import servers
-from tests.system.s3_clients.test_import import ODD_KEYS, Migration, Minio, changes, gateway, in_days  # noqa: F401
+from tests.system.s3_clients.migrations import ODD_KEYS, Migration, Minio, changes, gateway, in_days  # noqa: F401
 
 # ruff: noqa: F811
 

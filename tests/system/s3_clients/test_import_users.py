@@ -17,7 +17,7 @@ from minio.credentials import StaticProvider
 from raftfs import AsyncClient
 from raftfs.copying.migration import Difference, ImportReport, S3Source, import_buckets
 from raftfs.copying.migration.report import DELETED_AT_SOURCE
-from tests.s3.conftest import Endpoint, run_endpoint
+from tests.interfaces.s3.conftest import Endpoint, run_endpoint
 from tests.system.s3_clients import servers
 
 
@@ -120,7 +120,7 @@ def test_users_get_at_most_what_they_had(source: tuple[str, MinioAdmin], target:
     fs = target.fs
     fs.write("/team/private", b"not from MinIO", parents=True)
     planned, planned_differences = run_import(url, target, dry_run=True)
-    assert (run_import(url, target, skip=["users"])[1], fs.user_list()) == ({}, [])
+    assert (run_import(url, target, skip=["users"])[1], fs.admin.users.list()) == ({}, [])
     assert "admin:ExportIAM" in run_import(url, target, "everywhere", dry_run=True)[1]["users and policies"]
 
     report, differences = run_import(url, target)
@@ -149,11 +149,11 @@ def test_users_get_at_most_what_they_had(source: tuple[str, MinioAdmin], target:
 
     admin.user_disable("member")
     admin.delete_service_account("inheriting")
-    fs.token_create(servers.KEY, ["admin:/"], s3=True)
+    fs.admin.tokens.create(servers.KEY, ["admin:/"], s3=True)
     _, differences = run_import(url, target)
     assert "--overwrite" in differences["user member"]
     assert "access to /team" in differences["service account of-root"]
     assert differences["service account inheriting"] == DELETED_AT_SOURCE
     run_import(url, target, overwrite=True)
-    assert not fs.user("member").enabled
+    assert not fs.admin.users.show("member").enabled
     assert allowed_operations(target.url, "everywhere") == allowed_operations(target.url, "of-root") != set()

@@ -16,11 +16,11 @@ from raftfs import Client, LocalCluster, errors
 from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.clusters import run_raftfs
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 __all__ = ["clusters"]
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from raftfs import Client
 from raftfs.models.lifecycle import LifecycleRule
+from tests.system.s3_clients.client_setup import run_python, use_mc, use_s3cmd
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import run_python, use_mc, use_s3cmd
 
 DAY_S = 86_400
 
 
 def stored_rules(run: Shell, fs: Client) -> list[dict[str, object]]:
-    rules = fs.lifecycle(f"/{run.bucket}").rules
+    rules = fs.admin.lifecycle.show(f"/{run.bucket}").rules
     return [rule.model_dump(exclude_defaults=True, exclude={"id", "s3_form"}) for rule in rules]
 
 
@@ -19,7 +19,9 @@ def test_mc_ilm(run: Shell, fs: Client) -> None:
     use_mc(run)
     run("mc mb r/$BUCKET")
     exact = LifecycleRule(id="tmp", prefix="tmp/", expire_s=5400)
-    fs.set_lifecycle(f"/{run.bucket}", [exact, LifecycleRule(id="old", prefix="a", expire_s=DAY_S, s3_form="Prefix")])
+    fs.admin.lifecycle.set(
+        f"/{run.bucket}", [exact, LifecycleRule(id="old", prefix="a", expire_s=DAY_S, s3_form="Prefix")]
+    )
     run("mc ilm rule add r/$BUCKET --prefix logs/ --tags 'a=b&c=d' --size-gt 1KiB --expire-days 7")
     run("mc ilm rule add r/$BUCKET --noncurrent-expire-days 30 --noncurrent-expire-newer 3 --expire-delete-marker")
     run("mc ilm rule edit r/$BUCKET --id old --expire-days 2")
@@ -40,7 +42,7 @@ def test_mc_ilm(run: Shell, fs: Client) -> None:
     run("mc ilm rule export r/$BUCKET > rules.json && mc ilm rule rm r/$BUCKET --id old")
     assert len(stored_rules(run, fs)) == 3
     run("mc ilm rule import r/$BUCKET < rules.json")
-    assert (stored_rules(run, fs), fs.lifecycle(f"/{run.bucket}").rules[0]) == (expected, exact)
+    assert (stored_rules(run, fs), fs.admin.lifecycle.show(f"/{run.bucket}").rules[0]) == (expected, exact)
     run("mc ilm rule rm r/$BUCKET --all --force")
     assert stored_rules(run, fs) == []
 

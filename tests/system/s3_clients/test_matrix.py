@@ -6,70 +6,38 @@ row in the compatibility table of docs/reference/s3.md, made from its ``client``
 
 from __future__ import annotations
 
-import importlib.util
 import inspect
 import json
 import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from raftfs import Client
-from tests.s3.test_notifications import wait_for
 from tests.support.host_resources import skip_unsupported
+from tests.support.polling import wait_for
 from tests.support.processes import background_process
 from tests.support.repository import ROOT
+from tests.system.s3_clients.client_setup import (
+    local_files,
+    modes_and_mtimes,
+    run_python,
+    stored_files,
+    use_mc,
+    use_s3cmd,
+)
 from tests.system.s3_clients.conftest import CLIENTS_DIR, FILES, LARGE, MODE, MTIME, Shell
 
 client = pytest.mark.client
 FAMILIES = {"Python", "C++", "Go", "minio-go", "Rust", "JavaScript", "libcurl"}
 
 
-def local_files(directory: Path) -> dict[str, bytes]:
-    return {str(file.relative_to(directory)): file.read_bytes() for file in directory.rglob("*") if file.is_file()}
-
-
-def stored_files(fs: Client, directory: str) -> dict[str, bytes]:
-    """Return the files below a directory, read without S3."""
-    files = [entry.path for entry in fs.glob(f"{directory}/**") if entry.type == "file"]
-    return {path.removeprefix(f"{directory}/"): fs.read(path) for path in files}
-
-
-def modes_and_mtimes(directory: Path) -> set[tuple[int, int]]:
-    return {(found.st_mode & 0o777, int(found.st_mtime)) for found in ((directory / name).stat() for name in FILES)}
-
-
-def run_python(run: Shell, package: str, job: str = "") -> str:
-    if importlib.util.find_spec(package) is None:
-        skip_unsupported(f"{package} is not installed: `make test-clients` installs it")
-    return run(f'python "$JOBS/{job or package}_job.py"')
-
-
 def run_javascript(run: Shell, job: str) -> str:
     if not (CLIENTS_DIR / "javascript.installed").exists():
         skip_unsupported("the SDKs for JavaScript are not installed: scripts/clients.sh needs npm")
     return run(f'node "$JOBS/{job}_job.cjs"')
-
-
-def use_s3cmd(run: Shell) -> None:
-    found = run.environment
-    host = found["AWS_ENDPOINT_URL"].removeprefix("http://")
-    (run.directory / ".s3cfg").write_text(
-        f"[default]\naccess_key = {found['AWS_ACCESS_KEY_ID']}\nsecret_key = {found['AWS_SECRET_ACCESS_KEY']}\n"
-        f"host_base = {host}\nhost_bucket = {host}\nuse_https = False\nmultipart_chunk_size_mb = 5\n"
-    )
-
-
-def use_mc(run: Shell) -> None:
-    """Define mc's alias ``r`` for the gateway."""
-    if "MinIO" not in run("mc --version"):  # Midnight Commander has the same name
-        skip_unsupported("MinIO's mc is not installed: scripts/clients.sh needs micromamba")
-    found = run.environment
-    credentials = f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}"
-    found["MC_HOST_r"] = found["AWS_ENDPOINT_URL"].replace("://", f"://{credentials}@")
 
 
 def use_rclone(run: Shell) -> None:

@@ -9,8 +9,8 @@ import pytest
 
 from raftfs import Client, LocalCluster
 from tests.support.http_requests import send
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 def add_alias(run: Shell, alias: str, key: str, secret: str) -> None:
@@ -29,7 +29,7 @@ def test_set_up_script(run: Shell, fs: Client) -> None:
     use_mc(run)
     for _ in range(2):
         run('bash -e "$JOBS/admin.sh"')
-    assert fs.quota(f"/{run.bucket}").bytes_max == 2**20
+    assert fs.admin.quotas.show(f"/{run.bucket}").bytes_max == 2**20
     assert query(run, "admin user info r mc-alice")["policyName"] == "mc-app"
     add_alias(run, "worker", "mc-worker", "worker-secret")
     run("mc cp source/a worker/$BUCKET/a")
@@ -92,7 +92,7 @@ def test_anonymous_uploads(run: Shell, fs: Client, cluster: LocalCluster) -> Non
     use_mc(run)
     run("mc mb r/$BUCKET")
     assert "allow_anonymous_writes=1" in failure(run, "anonymous set upload r/$BUCKET")
-    fs.cluster_configure({"allow_anonymous_writes": 1})
+    fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
     try:
         run.environment["MC_HOST_anyone"] = cluster.url_of("s3")
         for permission, status in (("upload", 403), ("public", 200)):
@@ -104,4 +104,4 @@ def test_anonymous_uploads(run: Shell, fs: Client, cluster: LocalCluster) -> Non
         run("mc anonymous set none r/$BUCKET/in")
         failure(run, "pipe anyone/$BUCKET/in/later <source/a")
     finally:
-        fs.cluster_configure({"allow_anonymous_writes": None})
+        fs.admin.cluster.set_settings({"allow_anonymous_writes": None})

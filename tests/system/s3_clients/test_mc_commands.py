@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.s3.conftest import run_endpoint
-from tests.s3.test_notifications import Receiver, notifying_gateway, receiver, secret
+from tests.interfaces.s3.conftest import run_endpoint
+from tests.interfaces.s3.webhooks import Receiver, notifying_gateway, receiver, secret
 from tests.support.iam_policies import allow, policy
 from tests.support.repository import ROOT
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 __all__ = ["receiver", "secret"]
 
@@ -163,8 +163,8 @@ def find_differences(commands: list[str], minio: list[Result], raftfs: list[Resu
 def raftfs_url(tmp_path_factory: pytest.TempPathFactory, receiver: Receiver, secret: Path) -> Iterator[str]:
     """Run an empty cluster whose gateway has a webhook, which ``raftfs serve`` cannot have."""
     for endpoint in run_endpoint(tmp_path_factory):
-        endpoint.fs.token_create(servers.KEY, ["admin:/"], s3=True, token=servers.SECRET)
-        endpoint.fs.cluster_configure({"allow_anonymous_writes": 1})
+        endpoint.fs.admin.tokens.create(servers.KEY, ["admin:/"], s3=True, token=servers.SECRET)
+        endpoint.fs.admin.cluster.set_settings({"allow_anonymous_writes": 1})
         with notifying_gateway(endpoint, secret, {"PRIMARY": receiver.url}) as gateway:
             yield gateway.url
 

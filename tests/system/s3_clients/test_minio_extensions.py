@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from raftfs import Client
-from tests.s3.test_notifications import wait_for
+from tests.support.polling import wait_for
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
 
 
 @contextmanager
@@ -24,7 +24,7 @@ def in_background(run: Shell, command: str) -> Iterator[None]:
 
 def test_mc_watches_and_mirrors_changes(run: Shell, fs: Client) -> None:
     use_mc(run)
-    fs.create_bucket(run.bucket)
+    fs.buckets.create(run.bucket)
     log, mirror = run.directory / "log", run.directory / "mirror"
     log.touch()
     mirror.mkdir()
@@ -51,7 +51,7 @@ def test_mc_watches_and_mirrors_changes(run: Shell, fs: Client) -> None:
 
 def test_mc_purges_a_prefix(run: Shell, fs: Client) -> None:
     use_mc(run)
-    fs.create_bucket(run.bucket, versioning="Enabled")
+    fs.buckets.create(run.bucket, versioning="Enabled")
     for key in ("d/a", "d/a", "kept"):
         fs.write(f"/{run.bucket}/{key}", b"", parents=True)
     run("mc rm --force --purge r/$BUCKET/d")

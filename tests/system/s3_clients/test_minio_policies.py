@@ -8,8 +8,9 @@ from pathlib import Path
 from tests.support.iam_policies import allow, lakekeeper_policy, policy, with_prefix
 from tests.support.s3_requests import DENIED, Key, ObjectRequests, bucket_requests
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
+from tests.system.s3_clients.policy_comparison import MISSING_FROM_MINIO
 
 POLICIES = {
     "service": policy(allow("GetObject PutObject DeleteObject", "app/*"), allow("ListBucket", "app")),
@@ -32,11 +33,6 @@ USERS = ("newcomer", "service", "operator", "viewer", "uploader", "owner", "tena
 CONFINED = ("tenant", "worker", "catalog")
 """The keys whose permissions differ between two directories."""
 
-MISSING_FROM_MINIO = (
-    "BucketOwnershipControls", "PublicAccessBlock", "PutBucketAccelerateConfiguration", "PutBucketLogging",
-    "PutBucketRequestPayment", "DELETE ?website",
-)  # fmt: skip
-"""MinIO rejects or ignores these without checking permissions, or takes them for another operation."""
 STRICTER = {
     # A policy must name DeleteObjectVersion, as on AWS.
     "DeleteObject, version": {"service", "catalog"},

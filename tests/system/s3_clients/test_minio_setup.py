@@ -11,21 +11,13 @@ from urllib.parse import quote
 
 import boto3
 import urllib3
-from botocore.exceptions import ClientError
 
+from tests.support.s3_errors import outcome
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import local_files, modes_and_mtimes, use_mc
 from tests.system.s3_clients.conftest import FILES, MODE, MTIME, Shell
-from tests.system.s3_clients.test_matrix import local_files, modes_and_mtimes, use_mc
 
 BUCKETS = ["assets", "drafts", "logs", "media", "records"]
-
-
-def outcome(call, **arguments):
-    """Return a response without its metadata, or the error code."""
-    try:
-        return {name: value for name, value in call(**arguments).items() if name != "ResponseMetadata"}
-    except ClientError as error:
-        return error.response["Error"]["Code"]
 
 
 def days_until(time: datetime) -> int:

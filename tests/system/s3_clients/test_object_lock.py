@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from raftfs import Client, ObjectLock
+from tests.system.s3_clients.client_setup import local_files, run_python, stored_files, use_mc
 from tests.system.s3_clients.conftest import FILES, Shell
-from tests.system.s3_clients.test_matrix import local_files, run_python, stored_files, use_mc
 
 
 def lock_of(fs: Client, run: Shell, key: str) -> ObjectLock:
@@ -41,7 +41,7 @@ def test_minio_locks(run: Shell, fs: Client) -> None:
 def test_restic_locks(run: Shell, fs: Client) -> None:
     """restic deletes its lock files and pruned packs, which only adds delete markers."""
     fs.mkdir(f"/{run.bucket}")
-    fs.set_object_lock_config(f"/{run.bucket}", "compliance", days=1)
+    fs.admin.retention.enable(f"/{run.bucket}", "compliance", days=1)
     repository = f"s3:{run.environment['AWS_ENDPOINT_URL']}/{run.bucket}"
     run.environment |= {"RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": "x"}
     run("restic init && echo old > source/old && restic backup source && rm source/old && restic backup source")
@@ -51,4 +51,4 @@ def test_restic_locks(run: Shell, fs: Client) -> None:
     assert local_files(run.directory / "back/source") == FILES
     pruned = {(path, revision) for path, revision in before.items() if not fs.exists(path)}
     assert any("/data/" in path for path, _ in pruned)
-    assert pruned <= {(one.path, one.revision) for one in fs.locked_versions(f"/{run.bucket}").versions}
+    assert pruned <= {(one.path, one.revision) for one in fs.admin.retention.list(f"/{run.bucket}").versions}

@@ -17,8 +17,7 @@ from tests.support.iam_policies import allow, deny, policy
 from tests.support.s3_requests import Key, Request
 from tests.support.seeds import choose_seed
 from tests.system.s3_clients import servers
-from tests.system.s3_clients.policy_comparison import Server, running
-from tests.system.s3_clients.test_minio_policies import MISSING_FROM_MINIO
+from tests.system.s3_clients.policy_comparison import MISSING_FROM_MINIO, Server, running
 
 ACTIONS = [
     "AbortMultipartUpload", "BypassGovernanceRetention", "CreateBucket", "DeleteBucket", "DeleteBucketPolicy",

@@ -14,9 +14,9 @@ from raftfs.models.iam_policy import CANNED_POLICIES
 from tests.support.iam_policies import allow, deny, lakekeeper_policy, polaris_policy, policy, unity_policy, with_prefix
 from tests.support.s3_requests import Key, Request
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
 from tests.system.s3_clients.policy_comparison import DIRECTORIES, SPARE_BUCKETS, Case, Server, running
-from tests.system.s3_clients.test_matrix import use_mc
 
 OBJECTS = "GetObject PutObject DeleteObject"
 PARTS = "AbortMultipartUpload ListMultipartUploadParts"

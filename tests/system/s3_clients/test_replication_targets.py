@@ -12,7 +12,7 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import Slice
 from raftfs.copying.replication.bucket import Bucket
-from tests.replication.test_bucket import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source  # noqa: F401
+from tests.copying.replication.bucket_targets import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source  # noqa: F401
 from tests.system.s3_clients.servers import minio, running, seaweedfs
 
 # ruff: noqa: F811

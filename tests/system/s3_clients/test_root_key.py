@@ -9,10 +9,10 @@ import boto3
 
 from raftfs import LocalCluster
 from raftfs.testing.layout import ClusterLayout
+from tests.support.s3_errors import outcome
 from tests.system.s3_clients import servers
+from tests.system.s3_clients.client_setup import use_mc
 from tests.system.s3_clients.conftest import Shell
-from tests.system.s3_clients.test_matrix import use_mc
-from tests.system.s3_clients.test_minio_setup import outcome
 
 NEW_SECRET = "the-rotated-secret"
 ACCOUNT, ACCOUNT_SECRET = "uploader", "uploader-secret"

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftfs.common.http.routes import Route
 from raftfs.models.configuration import SECTIONS
 from raftfs.models.iam_policy import CANNED_POLICIES
 from tests.system.security.canary_cluster import TUS, Caller, Rule, needs
@@ -445,3 +446,11 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("page", "GET"): [Row("/", anyone)],
 }
 """(Route, method) → rows. HEAD uses the rows of GET unless it has its own."""
+
+
+def rows_of(routes: Mapping[str, Route]) -> Iterator[tuple[str, str, Row]]:
+    for name, route in routes.items():
+        for method in route.methods:
+            rows = TABLE.get((name, method)) or (TABLE.get((name, "GET")) if method == "HEAD" else None)
+            assert rows, f"{method} {route.path} has no row in route_table.py"
+            yield from ((name, method, row) for row in rows)

@@ -17,8 +17,7 @@ from raftfs.common.permissions import ACTIONS
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.system.security.canary_cluster import CANARIES, Caller, CanaryCluster, plant_canaries
-from tests.system.security.route_table import Body, fill_in
-from tests.system.security.test_routes import rows_of
+from tests.system.security.route_table import Body, fill_in, rows_of
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse
 
 Setup = Sequence[tuple[str, str, Body]]
@@ -247,16 +246,16 @@ async def test_below_admits_a_directory_but_no_file_at_the_prefix(world: CanaryC
 
 async def test_backup_key_cannot_destroy_a_version(world: CanaryCluster) -> None:
     async with AsyncClient(world.url, token=ROOT) as root:
-        await root.create_bucket("backups", versioning="Enabled")
-        token = await root.token_create("backup", ["reader,put,delete:/backups", "writer:/team/w/scratch"])
+        await root.buckets.create("backups", versioning="Enabled")
+        token = await root.admin.tokens.create("backup", ["reader,put,delete:/backups", "writer:/team/w/scratch"])
         async with AsyncClient(world.url, token=token) as key:
             first = await key.write("/backups/d/f", b"first", parents=True)
             attempts = [
-                partial(key.forget, "/backups/d/f", first.revision),
+                partial(key.history.delete, "/backups/d/f", first.revision),
                 partial(key.rename, "/backups/d/f", "/team/w/scratch"),  # to delete its versions there
-                partial(key.set_bucket, "backups", versioning="Suspended"),
+                partial(key.buckets.set, "backups", versioning="Suspended"),
                 partial(key.rename, "/backups", "/team/w/scratch"),
-                partial(key.delete_bucket, "backups", force=True),
+                partial(key.buckets.delete, "backups", force=True),
             ]
             for attempt in attempts:
                 with pytest.raises(errors.Forbidden):
@@ -265,7 +264,7 @@ async def test_backup_key_cannot_destroy_a_version(world: CanaryCluster) -> None
             await key.rename("/backups/d/f", "/backups/d/g")
             await key.remove("/backups/d/g")
             assert first.version_id
-            kept = await key.find_version("/backups/d/f", first.version_id)
+            kept = await key.history.show("/backups/d/f", first.version_id)
             assert kept is not None
             assert kept.revision == first.revision
 

@@ -13,20 +13,10 @@ import urllib3
 from raftfs import Client, errors, limits
 from raftfs.common.protocol.headers import AUTHOR, WANTS_AUTHORS
 from raftfs.models import Author
-from tests.mount.conftest import skip_unless_mountable
-from tests.system.security.test_permissions_by_interface import (
-    INTERFACES,
-    S3,
-    Api,
-    Cli,
-    Interface,
-    Key,
-    Mount,
-    Servers,
-    Webdav,
-)
-from tests.system.security.test_permissions_by_interface import enter as enter
-from tests.system.security.test_permissions_by_interface import servers as servers
+from tests.interfaces.mount.conftest import skip_unless_mountable
+from tests.system.security.interface_callers import INTERFACES, S3, Api, Cli, Interface, Key, Mount, Servers, Webdav
+from tests.system.security.interface_callers import enter as enter
+from tests.system.security.interface_callers import servers as servers
 from tests.system.security.token_requests import ROOT
 
 WRITER, ADMINISTRATOR = Author(type="token", name="writer"), Author(type="token", name="administrator")
@@ -49,7 +39,7 @@ def write_as(servers: Servers, path: str, author: Author, token: str = ROOT) -> 
 def test_every_interface_records_its_caller(way: str, enter: Callable[[str, str], Interface], fs: Client) -> None:
     enter(way, "writer").write(path := f"/d/{way}")
     enter(way, "administrator").remove(path)
-    found = fs.history(path)
+    found = fs.history.list(path)
     assert [(one.author, one.ended_by) for one in found.versions] == [(WRITER, ADMINISTRATOR)]
     assert [one.author for one in found.removals] == [ADMINISTRATOR]
 
@@ -111,12 +101,12 @@ def test_every_kind_of_write_has_an_author(servers: Servers, fs: Client) -> None
     with Client(servers.node, token=ROOT) as root:
         root.rename("/kinds/g", "/kinds/h")
     fs.remove("/kinds", recursive=True)
-    fs.undelete("/kinds")
+    fs.trash.restore("/kinds")
     events, seen = fs.watch("/kinds", since=since), list[str]()
     while len(seen) < 9:
         seen += [str(change.author) for change in next(events).changes]
     assert seen == [*["writer"] * 6, "root token", "writer", "writer"]
-    moved = fs.history("/kinds/h").versions[-1]
+    moved = fs.history.list("/kinds/h").versions[-1]
     assert (moved.author, str(moved.moved_by), moved.ended_by) == (WRITER, "root token", WRITER)
     assert fs.stat("/kinds", author=True).author == WRITER
 
@@ -148,8 +138,8 @@ def test_authors_are_hidden_from_visitors_and_above_readable_paths(servers: Serv
     assert [revealed(f"{api}/dirs/{path}", neighbor) for path in ("", "a")] == [0, 1]
     write_as(servers, "/shared/f", PERSON)
     with Client(servers.node, token=ROOT) as root:
-        link = root.share("/shared")
-        root.share("/shared", public=True)
+        link = root.shares.create("/shared")
+        root.shares.create("/shared", public=True)
     for method, target in (("HEAD", "files/shared/f"), ("HEAD", "dirs/shared"), ("GET", "dirs/shared")):
         assert [revealed(f"{api}/{target}", key, method) for key in (reader, neighbor, None)] == [1, 0, 0]
     assert revealed(link) == revealed(f"{link.rstrip('/')}/f", method="HEAD") == 0

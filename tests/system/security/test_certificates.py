@@ -23,7 +23,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[TlsCluster]:
         tls_cluster(tmp_path, auth=auth) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
     ):
-        await root.certificate_allow("alice", ["writer:/alice"])
+        await root.admin.tokens.allow_certificate("alice", ["writer:/alice"])
         await root.mkdir("/alice")
         yield cluster
 
@@ -39,7 +39,7 @@ async def test_certificate_identifies_the_caller_on_every_server(
     caplog.set_level(logging.INFO, logger="raftfs.audit")
     for server, url in cluster.urls.items():
         async with client(cluster, url, "alice") as alice:
-            assert (await alice.whoami()).name == "alice", server
+            assert (await alice.auth.whoami()).name == "alice", server
             await alice.write(f"/alice/{server}", b"x")
             with pytest.raises(errors.Forbidden, match="alice has writer:/alice"):
                 await alice.write("/x", b"x")
@@ -86,10 +86,10 @@ async def test_member_certificate_has_all_permissions_until_the_member_is_remove
     leader = cluster.leader()
     victim, other = (name for name in cluster.nodes if name != leader)
     async with client(cluster, cluster.nodes[other].url, victim) as member:
-        assert (await member.whoami()).name == f"member {victim}"
-        await member.token_create("by-a-member", ["reader:/"])
-        await member.cluster_remove(victim)
-        for call in (member.whoami, lambda: member.mkdir("/x"), lambda: member.token_revoke("alice")):
+        assert (await member.auth.whoami()).name == f"member {victim}"
+        await member.admin.tokens.create("by-a-member", ["reader:/"])
+        await member.admin.cluster.remove(victim)
+        for call in (member.auth.whoami, lambda: member.mkdir("/x"), lambda: member.admin.tokens.revoke("alice")):
             with pytest.raises(errors.Unauthorized):
                 await call()
 
@@ -98,8 +98,8 @@ async def test_certificate_is_revoked_like_a_token(cluster: TlsCluster) -> None:
     async with client(cluster, cluster.frontend, "alice") as alice, client(cluster, cluster.frontend, "n1") as none:
         await alice.write("/alice/f", b"x")
         with pytest.raises(errors.Unauthorized):  # a frontend cannot vouch for members
-            await none.whoami()
+            await none.auth.whoami()
         async with AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root:
-            await root.token_revoke("alice")
+            await root.admin.tokens.revoke("alice")
         with pytest.raises(errors.Unauthorized):
             await alice.read("/alice/f")

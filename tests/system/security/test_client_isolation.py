@@ -12,7 +12,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Grant
 from tests.support.three_services import until

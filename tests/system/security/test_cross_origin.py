@@ -78,7 +78,7 @@ async def test_page_cannot_use_the_browsers_certificate_or_cookies(tmp_path: Pat
         tls_cluster(tmp_path, auth=AUTH.model_copy(update={"frontends": ["frontend"]})) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
     ):
-        await root.certificate_allow("alice", ["writer:/"])
+        await root.admin.tokens.allow_certificate("alice", ["writer:/"])
         await root.admin.cluster.set_cors(["*"])
         files = valid_certificate(cluster.ca, "alice")
         connector = aiohttp.TCPConnector(ssl=client_context(files.ca, files.cert, files.key))

@@ -30,7 +30,7 @@ from raftfs.server.chunks.store import chunk_path
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.system.security.canary_cluster import CANARIES, TUS, CanaryCluster, plant_canaries
-from tests.system.security.test_shares import new_link
+from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse
 
 SHARED = "/zqAbove/zqParent/out"

@@ -14,8 +14,8 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.models import Grant, TokenEntry, TokenRequest
 from raftfs_cli.provisioning.apply_file import load_apply_file
 from raftfs_cli.provisioning.reconciler import Reconciler
-from tests.portable.conftest import Clusters, clusters
-from tests.replication.standby_checker import catch_up, left_out
+from tests.copying.portable.conftest import Clusters, clusters
+from tests.copying.replication.standby_checker import catch_up, left_out
 
 __all__ = ["clusters"]
 

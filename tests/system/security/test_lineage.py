@@ -41,26 +41,26 @@ async def restrict_account(url: str, prefix: str) -> None:
 async def test_temporary_key_acts_as_its_parent_within_its_restriction(cluster: InProcessCluster) -> None:
     url = cluster.urls[1]
     async with AsyncClient(url, token=await new_token(url, "app", "writer:/a", "reader:/b")) as app:
-        key = await app.temporary_key_create(60, ["writer:/a/table", "writer:/b"])
+        key = await app.auth.create_temporary_key(60, ["writer:/a/table", "writer:/b"])
     async with AsyncClient(url, token=s3_token(key.secret)) as session, AsyncClient(url, token=ROOT) as root:
         await session.write("/a/table/f", b"x", parents=True)
-        assert [str(one.author) for one in (await root.history("/a/table/f")).versions] == ["app"]
+        assert [str(one.author) for one in (await root.history.list("/a/table/f")).versions] == ["app"]
         for path in ("/a/f", "/b/f"):
             with pytest.raises(errors.Forbidden):
                 await session.write(path, b"y")
-        assert [one.name for one in await root.token_list()] == ["app"]
-        assert await root.token_s3_secret(key.name) == key.secret
-        await root.token_revoke("app")
+        assert [one.name for one in await root.admin.tokens.list()] == ["app"]
+        assert await root.admin.tokens.s3_secret(key.name) == key.secret
+        await root.admin.tokens.revoke("app")
         with pytest.raises(errors.Unauthorized):
             await session.read("/b/f")
         with pytest.raises(errors.NotFound):
-            await root.token_s3_secret(key.name)
+            await root.admin.tokens.s3_secret(key.name)
 
 
 async def test_descendants_share_the_rate_limit_of_their_ancestor(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
     async with AsyncClient(url, token=await new_token(url, "lead", "admin:/a", requests_per_s=2)) as lead:
-        tokens = [await lead.token_create(name, ["reader:/a"]) for name in ("first", "second")]
+        tokens = [await lead.admin.tokens.create(name, ["reader:/a"]) for name in ("first", "second")]
     access = cluster.nodes["n2"].service.access
     callers = [await access.authenticate(digest=bytes.fromhex(sha256(one)), timeout_s=60) for one in tokens]
 
@@ -102,12 +102,12 @@ async def test_copy_keeps_the_lineage_and_needs_an_unrestricted_importer(
     url = cluster.urls[0]
     async with (
         AsyncClient(url, token=await new_token(url, "stolen", "admin:/")) as stolen,
-        AsyncClient(url, token=await stolen.token_create("middle", ["admin:/"])) as middle,
+        AsyncClient(url, token=await stolen.admin.tokens.create("middle", ["admin:/"])) as middle,
     ):
-        await middle.token_create("parent", ["writer:/"])
-        await middle.share("/")
+        await middle.admin.tokens.create("parent", ["writer:/"])
+        await middle.shares.create("/")
         await restrict_account(url, "/a")
-        await stolen.token_revoke("middle")
+        await stolen.admin.tokens.revoke("middle")
         wanted = await read_configuration(stolen, Omissions())
 
     async with InProcessCluster(tmp_path / "copy", nodes=1, auth=AUTH) as copy:
@@ -116,17 +116,17 @@ async def test_copy_keeps_the_lineage_and_needs_an_unrestricted_importer(
             omissions = Omissions()
             await write_configuration(expiring, wanted, omissions, replace=True, pause_rules=False)
             assert omissions
-            assert [one.name for one in await expiring.token_list()] == ["expiring"]
-            await expiring.token_revoke("expiring")
+            assert [one.name for one in await expiring.admin.tokens.list()] == ["expiring"]
+            await expiring.admin.tokens.revoke("expiring")
         async with AsyncClient(url, token=await new_token(url, "restore", "admin:/")) as restore:
             await write_configuration(restore, wanted, Omissions(), replace=True, pause_rules=False)
             differences = compare(wanted, await read_configuration(restore, Omissions()))
             assert [change.key for change in differences] == ["restore"]
-            (parent,) = [one for one in await restore.token_list() if one.name == "parent"]
+            (parent,) = [one for one in await restore.admin.tokens.list() if one.name == "parent"]
             assert (parent.creator, parent.imported_by) == ("middle", "restore")
             assert (await send(url, "GET", "/v1/whoami", ACCOUNT)).json["grants"] == [
                 {"role": "writer", "prefix": "/a"}
             ]
-            await restore.token_revoke("stolen", descendants=True)
-            assert [one.name for one in await restore.token_list()] == ["restore"]
-            assert await restore.shares() == []
+            await restore.admin.tokens.revoke("stolen", descendants=True)
+            assert [one.name for one in await restore.admin.tokens.list()] == ["restore"]
+            assert await restore.shares.list() == []

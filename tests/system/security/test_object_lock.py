@@ -14,18 +14,11 @@ import pytest
 from fsspec import filesystem
 
 from raftfs import Client, Entry, errors
-from tests.mount.conftest import MountProcess, skip_unless_mountable
-from tests.system.security.test_permissions_by_interface import (
-    S3,
-    Api,
-    Cli,
-    Key,
-    Rejected,
-    Servers,
-    Webdav,
-    servers,  # noqa: F401
-)
+from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
+from tests.system.security.interface_callers import S3, Api, Cli, Key, Rejected, Servers, Webdav, servers
 from tests.system.security.token_requests import ROOT
+
+__all__ = ["servers"]  # a fixture
 
 DATA = b"the only copy"
 
@@ -49,18 +42,18 @@ class Vault(NamedTuple):
 
 
 @pytest.fixture
-def vault(servers: Servers, request: pytest.FixtureRequest) -> Iterator[Vault]:  # noqa: F811
+def vault(servers: Servers, request: pytest.FixtureRequest) -> Iterator[Vault]:
     """Afterwards, the file must have been deleted, but its locked version must be intact."""
     path = f"/{request.node.name.split('_')[1]}-vault"
     with Client(servers.node, token=ROOT) as fs:
-        fs.cluster_configure({"history_age_s": 0, "history_versions": 0})
+        fs.admin.cluster.set_settings({"history_age_s": 0, "history_versions": 0})
         fs.mkdir(path)
-        fs.set_object_lock_config(path, "compliance", days=1)
+        fs.admin.retention.enable(path, "compliance", days=1)
         file = fs.write(f"{path}/f", DATA, metadata={"s3:tags": "a=b", "user.key": "1"})
         lock = fs.stat(file.path).object_lock
         yield Vault(servers, fs, path, file)
         assert not fs.exists(file.path)
-        version = fs.history(file.path).versions[-1]
+        version = fs.history.list(file.path).versions[-1]
         assert (version.revision, version.object_lock) == (file.revision, lock)
         assert fs.read(file.path, revision=version.at) == DATA
 
@@ -93,19 +86,19 @@ def test_http_cannot_destroy_a_locked_version(vault: Vault) -> None:
 def test_library_cannot_destroy_a_locked_version(vault: Vault, tmp_path: Path) -> None:
     fs, path, revision = vault.fs, vault.file.path, vault.file.revision
     fsspec_fs = filesystem("raftfs", endpoints=vault.servers.node, token=ROOT, skip_instance_cache=True)
-    fs.set_object_lock_config(vault.path)
+    fs.admin.retention.enable(vault.path)
     (tmp_path / "f").mkdir()
     (tmp_path / "other").write_bytes(b"x")
     _assert_rejected(
-        lambda: fs.forget(path, revision, bypass_governance=True),
-        lambda: fs.set_retention(path, "governance", 2**42, bypass_governance=True),
+        lambda: fs.history.delete(path, revision, bypass_governance=True),
+        lambda: fs.admin.retention.set(path, "governance", 2**42, bypass_governance=True),
         lambda: fs.set_metadata(path, {"user.key": None}),
-        lambda: fs.undelete("/d", vault.path, replace=True, revision=fs.revision()),
+        lambda: fs.trash.restore("/d", vault.path, replace=True, revision=fs.revision()),
         lambda: fsspec_fs.rm(vault.path, recursive=True),
         lambda: fsspec_fs.mv(vault.path, "/moved"),
         error=errors.ObjectLocked,
     )
-    fs.sync_put(tmp_path, vault.path, delete=True)
+    fs.sync.put(tmp_path, vault.path, delete=True)
     fs.rmdir(path)
 
 

@@ -2,55 +2,38 @@
 
 from __future__ import annotations
 
-import base64
-import errno
-import http.client
 import itertools
-import json
-import os
-import subprocess
-import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
-from urllib.parse import urlsplit
-from xml.etree import ElementTree
+from typing import Any
 
-import boto3
 import pytest
 import urllib3
-from botocore.config import Config
-from botocore.exceptions import ClientError
 
-from raftfs import Client, Node, NodeConfig, limits
-from raftfs.client.blocking.loop_thread import EventLoopThread
-from raftfs.client.caller_authenticator import CallerAuthenticator
-from raftfs.client.options import Options
+from raftfs import Client, limits
 from raftfs.common import paths
-from raftfs.common.http import header_names
-from raftfs.common.net.tokens import s3_token
-from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
-from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
-from raftfs.interfaces.s3.server import S3Config, S3Server
-from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from raftfs.server.frontend import Frontend
-from raftfs.testing.ports import free_ports
-from raftfs.testing.processes import raftfs_command
 from raftfs_cli.main import run
-from raftfs_cli.terminal.exit_codes import DENIED
-from tests.mount.conftest import skip_unless_mountable
-from tests.support.clusters import SMALL_RESERVE_BYTES
-from tests.system.security.token_requests import AUTH, ROOT
+from tests.interfaces.mount.conftest import skip_unless_mountable
+from tests.system.security.interface_callers import (
+    FILES,
+    GRANTS,
+    INTERFACES,
+    Api,
+    Http,
+    Interface,
+    Key,
+    Mount,
+    Rejected,
+    Servers,
+    enter,
+    servers,
+)
+from tests.system.security.token_requests import ROOT
+
+__all__ = ["enter", "servers"]  # fixtures
 
 ROLES = ("reader", "writer", "admin")
-GRANTS = {
-    "none": [], "reader of a part": ["reader:/a/b"], "writer of a part": ["writer:/a/b"], "reader": ["reader:/"],
-    "writer": ["writer:/"], "administrator": ["admin:/"], "expired": ["admin:/"], "revoked": ["admin:/"],
-}  # fmt: skip
 INVALID_TOKENS = ("expired", "revoked")
-FILES = ("/a/b/f", "/a/c/f", "/d/f")
 _numbers = itertools.count(1)
 
 
@@ -73,283 +56,6 @@ def _overlaps(one: str, other: str) -> bool:
     return paths.is_inside(one, other) or paths.is_inside(other, one)
 
 
-class Rejected(Exception):
-    """The interface denied permission."""
-
-
-class Interface(Protocol):
-    """One caller's operations through one interface. Each raises Rejected if permission is denied."""
-
-    def read(self, path: str) -> bytes: ...
-    def write(self, path: str) -> None: ...
-    def remove(self, path: str) -> None: ...
-    def names(self, path: str) -> set[str]: ...
-
-
-class Key(NamedTuple):
-    """A token's name and its S3 secret key."""
-
-    name: str
-    secret: str
-
-    @property
-    def token(self) -> str:
-        return s3_token(self.secret)
-
-
-class Http:
-    """Sends requests to a server with fixed headers."""
-
-    def __init__(self, url: str, **headers: str) -> None:
-        self.url, self.headers = url, {name.replace("_", "-"): value for name, value in headers.items()}
-
-    def send(self, method: str, target: str, body: bytes | None = None, **headers: str) -> bytes:
-        host = urlsplit(self.url)
-        with closing(http.client.HTTPConnection(host.hostname or "", host.port, timeout=60)) as connection:
-            connection.request(method, target, body, self.headers | headers)
-            response = connection.getresponse()
-            content = response.read()
-        if response.status in (401, 403):
-            raise Rejected(content)
-        assert response.status < 300, (method, target, response.status, content)
-        return content
-
-
-class Api(Http):
-    def __init__(self, url: str, key: Key) -> None:
-        super().__init__(url, Authorization=f"Bearer {key.token}")
-
-    def read(self, path: str) -> bytes:
-        return self.send("GET", f"/v1/files{path}")
-
-    def write(self, path: str) -> None:
-        self.send("PUT", f"/v1/files{path}", b"new")
-
-    def remove(self, path: str) -> None:
-        self.send("DELETE", f"/v1/files{path}")
-
-    def names(self, path: str) -> set[str]:
-        return {entry["name"] for entry in json.loads(self.send("GET", f"/v1/dirs{path}"))["entries"]}
-
-
-class Dashboard(Api):
-    """Sends requests as the dashboard's page does, which lets the browser download files directly."""
-
-    def __init__(self, url: str, key: Key) -> None:
-        super().__init__(url, key)
-        self.headers |= {"Origin": url, "Sec-Fetch-Site": "same-origin"}
-        self._download = Http(url, Cookie=f"{header_names.DOWNLOAD_COOKIE}={key.token}")
-
-    def read(self, path: str) -> bytes:
-        return self._download.send("GET", f"/v1/files{path}")
-
-
-class Webdav(Http):
-    def __init__(self, url: str, key: Key) -> None:
-        super().__init__(url, Authorization=f"Basic {base64.b64encode(f'x:{key.token}'.encode()).decode()}")
-
-    def read(self, path: str) -> bytes:
-        return self.send("GET", path)
-
-    def write(self, path: str) -> None:
-        self.send("PUT", path, b"new")
-
-    def remove(self, path: str) -> None:
-        self.send("DELETE", path)
-
-    def names(self, path: str) -> set[str]:
-        """PROPFIND and the HTML listing must show the same names."""
-        found = ElementTree.fromstring(self.send("PROPFIND", path, Depth="1"))
-        listed = {(each.text or "").strip("/").rpartition("/")[2] for each in found.iter("{DAV:}href")}
-        listed.discard(path.strip("/").rpartition("/")[2])
-        page = self.send("GET", path).decode()
-        assert all(f">{name}" in page for name in listed)
-        assert page.count("<li>") == len(listed)
-        return listed
-
-
-class S3:
-    def __init__(self, url: str, key: Key) -> None:
-        config = Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"})
-        self._client: Any = boto3.client(
-            "s3", endpoint_url=url, region_name="us-east-1", aws_access_key_id=key.name,
-            aws_secret_access_key=key.secret, config=config,
-        )  # fmt: skip
-
-    def _call(self, call: Callable[[], Any]) -> Any:
-        try:
-            return call()
-        except ClientError as error:
-            if error.response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
-                raise Rejected(str(error)) from None
-            raise
-
-    def _locate(self, path: str) -> dict[str, str]:
-        _, bucket, key = path.split("/", 2)
-        return {"Bucket": bucket, "Key": key}
-
-    def read(self, path: str) -> bytes:
-        found: bytes = self._call(lambda: self._client.get_object(**self._locate(path))["Body"].read())
-        return found
-
-    def write(self, path: str) -> None:
-        self._call(lambda: self._client.put_object(**self._locate(path), Body=b"new"))
-
-    def remove(self, path: str) -> None:
-        self._call(lambda: self._client.delete_object(**self._locate(path)))
-
-    def names(self, path: str) -> set[str]:
-        if path == "/":
-            return {each["Name"] for each in self._call(self._client.list_buckets)["Buckets"]}
-        bucket, _, folder = path[1:].partition("/")
-        prefix = f"{folder}/" if folder else ""
-        found = self._call(lambda: self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, Delimiter="/"))
-        keys = [each["Key"] for each in found.get("Contents", ())]
-        keys += [each["Prefix"] for each in found.get("CommonPrefixes", ())]
-        return {key.removeprefix(prefix).rstrip("/") for key in keys if key != prefix}
-
-
-class Cli:
-    """Runs the CLI in this process."""
-
-    def __init__(self, url: str, key: Key, capture: pytest.CaptureFixture[str]) -> None:
-        self._before, self._capture = ["--endpoint", url, "--token", key.token], capture
-
-    def _run(self, *words: str) -> str:
-        self._capture.readouterr()
-        code = run([*self._before, *words])
-        out, err = self._capture.readouterr()
-        if code == DENIED:
-            raise Rejected(err)
-        assert code == 0, (words, out, err)
-        return out
-
-    def read(self, path: str) -> bytes:
-        return self._run("cat", path).encode()
-
-    def write(self, path: str) -> None:
-        self._run("put", __file__, path)
-
-    def remove(self, path: str) -> None:
-        self._run("rm", path)
-
-    def names(self, path: str) -> set[str]:
-        return {line.rstrip("/").rpartition("/")[2] for line in self._run("ls", path).splitlines()}
-
-
-class Mount:
-    """Accesses files through a FUSE mount. A client without any permissions cannot mount."""
-
-    def __init__(self, url: str, key: Key, folder: Path) -> None:
-        token = folder / f"{key.name}.token"
-        token.write_text(key.token)
-        self._top = folder / key.name
-        self._top.mkdir()
-        command = [*raftfs_command(), "mount", "--foreground", url, str(self._top), "-o", f"token=@{token}"]
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
-        while not os.path.ismount(self._top) and self.process.poll() is None:
-            time.sleep(0.02)
-        self._is_rejected = self.process.poll() == DENIED
-        assert self._is_rejected or self.process.poll() is None
-
-    def _call(self, call: Callable[[Path], Any], path: str) -> Any:
-        if self._is_rejected:
-            raise Rejected
-        try:
-            return call(self._top / path[1:])
-        except PermissionError as error:
-            raise Rejected from error
-        except OSError as error:
-            if error.errno != errno.EROFS:
-                raise
-            raise Rejected from error
-
-    def read(self, path: str) -> bytes:
-        found: bytes = self._call(Path.read_bytes, path)
-        return found
-
-    def write(self, path: str) -> None:
-        self._call(lambda file: file.write_bytes(b"new"), path)
-
-    def remove(self, path: str) -> None:
-        self._call(Path.unlink, path)
-
-    def names(self, path: str) -> set[str]:
-        return set(self._call(os.listdir, path))
-
-    def unmount(self) -> None:
-        self.process.terminate()
-        self.process.wait()
-
-
-class Servers(NamedTuple):
-    node: str
-    frontend: str
-    s3: str
-    webdav: str
-    keys: dict[str, Key]
-
-
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
-    http_port, peer, front = free_ports(3)
-    member = MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http_port}")
-    config = NodeConfig(
-        id="n1", cluster_id="ways", data_dir=tmp_path_factory.mktemp("node") / "n1", members=[member], auth=AUTH,
-        times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=SMALL_RESERVE_BYTES,
-    )  # fmt: skip
-    with ExitStack() as stack:
-        thread = EventLoopThread()
-        stack.callback(thread.stop)
-
-        def serve(server: Any) -> str:
-            thread.run(server.__aenter__())
-            stack.callback(lambda: thread.run(server.__aexit__(None, None, None)))
-            return str(server.url)
-
-        node = serve(Node(config))
-        frontend = serve(Frontend(FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node])))
-        s3 = serve(S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node,), token=ROOT))))
-        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((node,)))))
-        fs = stack.enter_context(Client(node, token=ROOT))
-        while fs.cluster_status().format != FORMAT_VERSION:
-            pass
-        for file in FILES:
-            fs.write(file, file.encode(), parents=True)
-        keys = {}
-        for kind, grants in GRANTS.items():
-            name = kind.replace(" ", "-")
-            expires_s = 0.001 if kind == "expired" else None
-            keys[kind] = Key(name, fs.token_create(name, grants, s3=True, expires_s=expires_s))
-        fs.token_revoke("revoked")
-        yield Servers(node, frontend, s3, webdav, keys)
-
-
-INTERFACES = ("node", "frontend", "dashboard", "s3", "webdav", "command")
-
-
-@pytest.fixture
-def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str, str], Interface]:
-    def enter(way: str, right: str) -> Interface:
-        key = servers.keys[right]
-        match way:
-            case "node":
-                return Api(servers.node, key)
-            case "frontend":
-                return Api(servers.frontend, key)
-            case "dashboard":
-                return Dashboard(servers.frontend, key)
-            case "s3":
-                return S3(servers.s3, key)
-            case "webdav":
-                return Webdav(servers.webdav, key)
-            case _:
-                return Cli(servers.frontend, key, capfd)
-
-    return enter
-
-
 @pytest.mark.parametrize("way", INTERFACES)
 def test_every_interface_enforces_the_permission_rule(way: str, enter: Callable[[str, str], Interface]) -> None:
     _assert_follows_rule({right: enter(way, right) for right in GRANTS})
@@ -362,14 +68,14 @@ def test_every_interface_enforces_actions(
 ) -> None:
     name = f"actions-{next(_numbers)}"
     with Client(servers.node, token=ROOT) as fs:
-        servers.keys[name] = Key(name, fs.token_create(name, [f"{actions}:/a"], s3=True))
+        servers.keys[name] = Key(name, fs.admin.tokens.create(name, [f"{actions}:/a"], s3=True))
         assert _allowed_actions(enter(way, name), fs) == actions
 
 
 def test_gateway_that_does_not_know_actions_gets_no_secret_of_a_restricted_key(servers: Servers) -> None:
     with Client(servers.frontend, token=ROOT) as fs:
-        secret = fs.token_create("restricted", ["get:/a"], s3=True)
-        assert fs.token_s3_secret("restricted") == secret
+        secret = fs.admin.tokens.create("restricted", ["get:/a"], s3=True)
+        assert fs.admin.tokens.s3_secret("restricted") == secret
     for name, status in (("restricted", 404), ("reader", 200)):
         url = f"{servers.frontend}/v1/tokens/{name}/s3"
         assert urllib3.request("GET", url, headers={"Authorization": f"Bearer {ROOT}"}).status == status
@@ -396,7 +102,9 @@ def _allowed_actions(caller: Interface, fs: Client) -> str:
 def test_mount_enforces_actions(servers: Servers, tmp_path: Path) -> None:
     skip_unless_mountable()
     with Client(servers.node, token=ROOT) as fs:
-        mount = Mount(servers.node, Key("keeper", fs.token_create("keeper", ["get,list,put:/a"], s3=True)), tmp_path)
+        mount = Mount(
+            servers.node, Key("keeper", fs.admin.tokens.create("keeper", ["get,list,put:/a"], s3=True)), tmp_path
+        )
         try:
             assert _allowed_actions(mount, fs) == "get,list,put"
         finally:
@@ -407,7 +115,7 @@ def test_upload_only_token_replaces_a_large_file_with_the_command(servers: Serve
     local = tmp_path / "large"
     local.write_bytes(bytes(limits.CLIENT_COMPARED_BYTES_MIN))  # from this size, an upload first reads the old file
     with Client(servers.node, token=ROOT) as fs:
-        token = fs.token_create("uploader", ["put:/a"])
+        token = fs.admin.tokens.create("uploader", ["put:/a"])
         fs.write("/a/b/large", b"old")
         assert run(["--endpoint", servers.node, "--token", token, "put", str(local), "/a/b/large"]) == 0
         assert fs.stat("/a/b/large").size == limits.CLIENT_COMPARED_BYTES_MIN
@@ -466,9 +174,9 @@ def _succeeds(call: Callable[[str], None], path: str) -> bool:
 def unlisted(servers: Servers) -> Iterator[None]:
     """Make /a public without listing."""
     with Client(servers.node, token=ROOT) as fs:
-        fs.share("/a", public=True, listing=False)
+        fs.shares.create("/a", public=True, listing=False)
         yield
-        fs.unshare("/a")
+        fs.shares.delete("/a")
 
 
 @pytest.mark.usefixtures("unlisted")

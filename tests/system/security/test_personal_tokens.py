@@ -17,23 +17,23 @@ from raftfs.common.net.tokens import digest_of
 from raftfs.copying.replication import promote
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from tests.replication.standby_checker import catch_up
-from tests.system.security.test_sign_in import Site, assert_revoked, issuer, site
+from tests.copying.replication.standby_checker import catch_up
+from tests.system.security.sign_in_site import Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH
 
 __all__ = ["issuer", "site"]
 
 _ENDINGS: dict[str, Callable[[Site], Awaitable[object]]] = {
-    "binding deleted": lambda site: site.admin.binding_delete("staff"),
-    "person revoked": lambda site: site.admin.person_revoke("company:u1"),
+    "binding deleted": lambda site: site.admin.admin.bindings.delete("staff"),
+    "person revoked": lambda site: site.admin.admin.tokens.revoke_person("company:u1"),
     "fewer permissions": lambda site: site.sign_in(groups=["guests"]),
 }
 
 
 @pytest.mark.parametrize("ending", _ENDINGS)
 async def test_revoked_key_stops_working_on_fast_paths_in_webdav_and_in_an_open_watch(site: Site, ending: str) -> None:
-    await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/team"])
-    key = await site.client(await site.sign_in()).key_create("laptop")
+    await site.admin.admin.bindings.create("guests", "company", "groups", "guests", ["reader:/team"])
+    key = await site.client(await site.sign_in()).auth.create_key("laptop")
     client = site.client(key)
     written = await client.write("/team/f", b"x", parents=True)
     watch = client.watch("/team", since=written.revision - 1)
@@ -63,25 +63,25 @@ async def test_revoked_key_stops_working_on_fast_paths_in_webdav_and_in_an_open_
 
 async def test_a_person_remains_the_author_of_what_their_sessions_and_keys_wrote(site: Site) -> None:
     session = site.client(await site.sign_in(preferred_username="before"))
-    key = site.client(await session.key_create("laptop"))
+    key = site.client(await session.auth.create_key("laptop"))
     await session.write("/team/f", b"1", parents=True)
     await key.write("/team/f", b"2")
     await site.client(await site.sign_in(preferred_username="after")).write("/team/f", b"3")
-    await site.admin.person_revoke("company:u1")
-    authors = [one.author for one in (await site.admin.history("/team/f")).versions]
+    await site.admin.admin.tokens.revoke_person("company:u1")
+    authors = [one.author for one in (await site.admin.history.list("/team/f")).versions]
     assert [one and (one.id, one.name) for one in authors] == [
         ("person:company:u1", name) for name in ("after", "before", "before")
     ]
 
 
 async def test_node_s_cache_sees_the_extension_of_a_key(site: Site) -> None:
-    await site.admin.cluster_configure({"personal_key_s": 1000})
-    client = site.client(await site.client(await site.sign_in()).key_create("laptop"))
-    before_ms = (await client.whoami()).expires_ms
-    await site.admin.cluster_configure({"personal_key_s": 2000})
-    assert (await client.whoami()).expires_ms == before_ms
+    await site.admin.admin.cluster.set_settings({"personal_key_s": 1000})
+    client = site.client(await site.client(await site.sign_in()).auth.create_key("laptop"))
+    before_ms = (await client.auth.whoami()).expires_ms
+    await site.admin.admin.cluster.set_settings({"personal_key_s": 2000})
+    assert (await client.auth.whoami()).expires_ms == before_ms
     await site.sign_in()
-    assert (await client.whoami()).expires_ms >= before_ms + 1_000_000
+    assert (await client.auth.whoami()).expires_ms >= before_ms + 1_000_000
 
 
 async def test_further_sessions_give_a_person_no_further_watches(site: Site) -> None:
@@ -106,24 +106,24 @@ async def test_bindings_are_replicated_but_sessions_and_personal_keys_are_not(si
         cluster = InProcessCluster(tmp_path / "standby", nodes=1, cluster_id="standby", auth=auth)
         standby = Site(await stack.enter_async_context(cluster), site.issuer, stack)
         sites = site.admin, standby.admin
-        await standby.admin.binding_set("own", "company", "groups", "staff", ["admin:/"])
-        await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/team"])
+        await standby.admin.admin.bindings.create("own", "company", "groups", "staff", ["admin:/"])
+        await site.admin.admin.bindings.create("guests", "company", "groups", "guests", ["reader:/team"])
         session = await site.sign_in()
-        key = await site.client(session).key_create("laptop")
+        key = await site.client(session).auth.create_key("laptop")
         await catch_up(sites, extras=["tokens"])
-        assert [one.name for one in await standby.admin.binding_list()] == ["own"]
+        assert [one.name for one in await standby.admin.admin.bindings.list()] == ["own"]
         await catch_up(sites, extras=["tokens", "bindings"])
-        assert await standby.admin.binding_list() == await site.admin.binding_list()
-        assert await standby.admin.token_list() == await standby.admin.person_tokens() == []
+        assert await standby.admin.admin.bindings.list() == await site.admin.admin.bindings.list()
+        assert await standby.admin.admin.tokens.list() == await standby.admin.admin.tokens.list_person() == []
         for credential in (session, key):
             await assert_revoked(standby.client(credential))
 
-        local_key = await standby.client(await standby.sign_in()).key_create("standby")
+        local_key = await standby.client(await standby.sign_in()).auth.create_key("standby")
         guest = standby.client(await standby.sign_in(sub="u2", groups=["guests"]))
-        reader = site.client(await site.admin.token_create("reader", ["reader:/"]))
+        reader = site.client(await site.admin.admin.tokens.create("reader", ["reader:/"]))
         with pytest.raises(errors.Forbidden, match="requires the permission admin:/"):
             await catch_up((reader, standby.admin), extras=["bindings"])
-        await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/public"])
+        await site.admin.admin.bindings.create("guests", "company", "groups", "guests", ["reader:/public"])
         await catch_up(sites, extras=["bindings"])
         await assert_revoked(guest)
         await promote(standby.admin)

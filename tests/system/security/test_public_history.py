@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
@@ -20,7 +19,7 @@ from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 async def fs(tmp_path: Path) -> AsyncIterator[AsyncClient]:
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
-        AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
+        AsyncClient(cluster.urls, token=ROOT) as fs,
     ):
         for name in ("a", "b/1", "b/2", "c", "z-secret"):
             await fs.write(f"/site/{name}", b"secret", metadata={"note": "secret"}, parents=True)
@@ -31,14 +30,14 @@ async def fs(tmp_path: Path) -> AsyncIterator[AsyncClient]:
 async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncClient, removed: str) -> None:
     """``removed`` says whether the files are removed before or after the directory is shared."""
     url, old = fs.options.endpoints[0], await fs.revision()
-    await fs.snapshot_create("old")
+    await fs.snapshots.create("old")
     if removed == "after":
-        await fs.share("/site", public=True)
+        await fs.shares.create("/site", public=True)
     await fs.remove("/site/z-secret")
     for name in ("a", "b/1", "b/2", "c"):
         await fs.write(f"/site/{name}", b"new")
-    await fs.share("/site", public=True)
-    link = (await fs.share("/site")).removeprefix(url)
+    await fs.shares.create("/site", public=True)
+    link = (await fs.shares.create("/site")).removeprefix(url)
     cursors = [
         f"/v1/dirs/site?{text}cursor={encode_listing_cursor(query, old, ['a'])}"
         for text, query in (
@@ -69,7 +68,7 @@ async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncC
 async def test_public_listing_continues_after_changes(fs: AsyncClient) -> None:
     """Pagination continues even if the directory in which the last page ended has been removed."""
     url, target = fs.options.endpoints[0], "/v1/dirs/site?recursive&limit=3"
-    await fs.share("/site", public=True)
+    await fs.shares.create("/site", public=True)
     first = (await send(url, "GET", target)).json
     assert [one["path"] for one in first["entries"]] == ["/site/a", "/site/b", "/site/b/1"]
     await fs.remove("/site/b", recursive=True)

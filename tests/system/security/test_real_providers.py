@@ -24,7 +24,7 @@ def authorize(client: Client, name: str, provider: IdentityProvider, user: str) 
         "response_type": "code", "client_id": CLIENT_ID, "scope": " ".join(SCOPES), "nonce": FLOW["nonce"],
         "redirect_uri": FLOW["redirect_uri"], "code_challenge": challenge, "code_challenge_method": "S256",
     }  # fmt: skip
-    redirect = provider.log_in(f"{client.provider(name).authorization_endpoint}?{urlencode(query)}", user)
+    redirect = provider.log_in(f"{client.auth.provider(name).authorization_endpoint}?{urlencode(query)}", user)
     return parse_qs(urlsplit(redirect).query)["code"][0]
 
 
@@ -35,17 +35,17 @@ def test_all_flows_work_with_real_providers(tmp_path: Path) -> None:
         configs = [{"name": name, "issuer": one.issuer, "scopes": SCOPES, **common} for name, one in providers.items()]
         with LocalCluster(1, providers=configs) as cluster, cluster.client() as client:
             for name, provider in providers.items():
-                client.binding_set(name, name, "groups", "staff", ["writer:/team"])
-                session = client.sign_in_with_code(name, code := authorize(client, name, provider, "editor"), **FLOW)
+                client.admin.bindings.create(name, name, "groups", "staff", ["writer:/team"])
+                session = client.auth.login_with_code(name, code := authorize(client, name, provider, "editor"), **FLOW)
                 assert (session.person, session.display_name) == (f"{name}:editor", "editor")
                 with pytest.raises(errors.SignInFailed, match="rejected the sign-in"):
-                    client.sign_in_with_code(name, code, **FLOW)
+                    client.auth.login_with_code(name, code, **FLOW)
                 with pytest.raises(errors.NoBinding):
-                    client.sign_in_with_code(name, authorize(client, name, provider, "outsider"), **FLOW)
-            assert client.sign_in_with_jwt(ldap.id_token("operator")).person == "ldap:operator"
+                    client.auth.login_with_code(name, authorize(client, name, provider, "outsider"), **FLOW)
+            assert client.auth.login_with_jwt(ldap.id_token("operator")).person == "ldap:operator"
             with pytest.raises(errors.SignInFailed, match="does not support the device flow"):
-                client.device_authorization("ldap")
-            device = client.device_authorization("npm")
+                client.auth.start_device_login("ldap")
+            device = client.auth.start_device_login("npm")
             npm.log_in(device.verification_uri_complete or "", "operator")
             approved = device.model_copy(update={"interval_s": 0.01})
-            assert client.sign_in_with_device("npm", approved).person == "npm:operator"
+            assert client.auth.login_with_device("npm", approved).person == "npm:operator"

@@ -9,7 +9,7 @@ from raftfs import HistoryPolicy, errors
 from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from tests.system.security.test_sign_in import Site, issuer, site
+from tests.system.security.sign_in_site import Site, issuer, site
 
 __all__ = ["issuer", "site"]
 
@@ -17,11 +17,11 @@ __all__ = ["issuer", "site"]
 @pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
 async def test_the_rejection_reaches_the_client_and_its_advice_works(site: Site) -> None:
     admin = site.admin
-    await admin.create_bucket("site", versioning="Enabled")
+    await admin.buckets.create("site", versioning="Enabled")
     for path in ("/site/staging/page", "/site/live/page", "/site/live/page"):
         await admin.write(path, b"text", parents=True)
-    await admin.set_history_policy("/site/staging", HistoryPolicy(versions=0))
-    token = await admin.token_create("app", ["reader,put,delete:/site"])
+    await admin.admin.history_policies.set("/site/staging", HistoryPolicy(versions=0))
+    token = await admin.admin.tokens.create("app", ["reader,put,delete:/site"])
     app = site.client(token)
 
     async with WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((site.url,)))) as webdav:
@@ -36,7 +36,7 @@ async def test_the_rejection_reaches_the_client_and_its_advice_works(site: Site)
         assert rejection.value.outcome == "not_applied"
 
     await admin.mkdir("/site/live")
-    await admin.set_history_policy("/site/live", HistoryPolicy())
+    await admin.admin.history_policies.set("/site/live", HistoryPolicy())
     await app.rename("/site/staging", "/site/live", replace=True)
     await app.write("/site/live/page", b"new")
-    assert (await admin.history_policy("/site/live")).kept_files == 3
+    assert (await admin.admin.history_policies.show("/site/live")).kept_files == 3

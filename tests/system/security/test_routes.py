@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -22,20 +22,12 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.system.security.canary_cluster import CANARIES, ROLES, Caller, CanaryCluster, plant_canaries
-from tests.system.security.route_table import TABLE, Row, fill_in
+from tests.system.security.route_table import TABLE, Row, fill_in, rows_of
 from tests.system.security.token_requests import AUTH, HttpResponse
 
 SCOPES = ("/", "/team", "/team/part", "/tea")
 """Scopes above, at, below and beside the directory that the rows use."""
 _numbers = itertools.count(1)
-
-
-def rows_of(routes: Mapping[str, Route]) -> Iterator[tuple[str, str, Row]]:
-    for name, route in routes.items():
-        for method in route.methods:
-            rows = TABLE.get((name, method)) or (TABLE.get((name, "GET")) if method == "HEAD" else None)
-            assert rows, f"{method} {route.path} has no row in route_table.py"
-            yield from ((name, method, row) for row in rows)
 
 
 class RouteChecker:

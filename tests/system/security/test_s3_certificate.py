@@ -14,8 +14,8 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.interfaces.webdav.server import WebdavConfig, WebdavServer
-from tests.s3.conftest import Endpoint
-from tests.s3.test_fast_path import exchange, signed
+from tests.interfaces.s3.conftest import Endpoint
+from tests.interfaces.s3.gateway_pair import exchange, signed
 from tests.system.security.nodes import tls_cluster
 from tests.system.security.token_requests import AUTH, ROOT, send
 from tests.system.tls.invalid_certificates import valid_certificate
@@ -28,11 +28,11 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(
         tls_cluster(tmp_path, auth=AUTH) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
     ):
-        await root.cluster_wait()
-        await root.certificate_allow("gateway", ["admin:/"])
+        await root.admin.cluster.wait()
+        await root.admin.tokens.allow_certificate("gateway", ["admin:/"])
         for bucket in ("mine", "other"):
             await root.write(f"/{bucket}/k", b"x", parents=True)
-        secret = await root.token_create("scoped", ["reader:/mine"], s3=True)
+        secret = await root.admin.tokens.create("scoped", ["reader:/mine"], s3=True)
         files = valid_certificate(cluster.ca, "gateway")
         options = GatewayClient(
             cluster.nodes[cluster.leader()].url, ca=files.ca, cert=files.cert, key=files.key
@@ -50,5 +50,5 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(
                 return (await asyncio.to_thread(exchange, server.url, request)).split()[1]
 
             assert (await status("/mine/k"), await status("/other/k")) == (b"200", b"403")
-            await root.token_revoke("scoped")
+            await root.admin.tokens.revoke("scoped")
             assert await status("/mine/k") == b"403"

@@ -19,7 +19,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.raw_http import send_raw
-from tests.system.security.test_shares import new_link
+from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, HttpResponse, send
 
 HTML = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"

@@ -12,12 +12,11 @@ import pytest
 
 from raftfs import AsyncClient, errors
 from raftfs.client.legacy import revoke_token_and_its_shares
-from raftfs.client.options import Options
-from raftfs.common.net.tokens import make_share_secret, share_digest
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import StateMachine
 from tests.support.three_services import until
+from tests.system.security.share_requests import new_link
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
@@ -28,14 +27,6 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
         for path in ("/site/a/f", "/site/g", "/site2/f", "/theirs/f"):
             assert (await send(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
         yield cluster
-
-
-def new_link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
-    """Return a new secret, and the request body that shares ``path`` with it."""
-    secret = make_share_secret()
-    digest = share_digest(secret)
-    assert digest is not None
-    return secret, {"path": path, "sha256": digest.hex(), **more}
 
 
 async def test_writer_can_create_list_and_revoke_shares_in_its_scope(cluster: InProcessCluster) -> None:
@@ -150,22 +141,22 @@ async def test_public_directory_can_be_downloaded_without_a_token(cluster: InPro
 
 
 async def test_client_creates_and_revokes_share_links(cluster: InProcessCluster) -> None:
-    async with AsyncClient.from_options(Options((cluster.urls[1],), token=ROOT)) as fs:
-        first = await fs.share("/site/g")
+    async with AsyncClient(cluster.urls[1], token=ROOT) as fs:
+        first = await fs.shares.create("/site/g")
         assert first.startswith(f"{cluster.urls[1]}/s/")
-        second = await fs.share("/site/g", expires_s=60, password="open")
-        open_to_all = await fs.share("/site", public=True)
+        second = await fs.shares.create("/site/g", expires_s=60, password="open")
+        open_to_all = await fs.shares.create("/site", public=True)
         assert (await send("", "GET", f"{open_to_all}/g")).body == b"/site/g"
-        assert {(one.path, one.type, one.password) for one in await fs.shares()} == {
+        assert {(one.path, one.type, one.password) for one in await fs.shares.list()} == {
             ("/site", "public", False), ("/site/g", "link", False), ("/site/g", "link", True),
         }  # fmt: skip
-        await fs.unshare(second)
-        await fs.unshare("/site")
-        (left,) = await fs.shares()
-        await fs.unshare(left.name)
+        await fs.shares.delete(second)
+        await fs.shares.delete("/site")
+        (left,) = await fs.shares.list()
+        await fs.shares.delete(left.name)
         for gone in (first, "/site", "/site/g", left.name):
             with pytest.raises(errors.NotFound):
-                await fs.unshare(gone)
+                await fs.shares.delete(gone)
 
 
 @pytest.mark.parametrize("version", [4, FORMAT_VERSION])
@@ -174,18 +165,18 @@ async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path:
     StateMachine(tmp_path / "n1" / "state.db", version=version).close()
     async with (
         InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
-        AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
+        AsyncClient(cluster.urls, token=ROOT) as fs,
     ):
         (url,) = cluster.urls
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
-        (earlier,) = await fs.shares()
-        await fs.token_revoke("ci")
+        (earlier,) = await fs.shares.list()
+        await fs.admin.tokens.revoke("ci")
         # Format 4 distinguishes tokens of the same name by their creation times.
         await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
         await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
-        assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)
+        assert (len(await fs.shares.list()), len(await fs.shares.list(token="ci"))) == (2, 1)
         if version == 4:
             with pytest.raises(errors.UpgradeUnfinished):
-                await fs.token_revoke("ci", shares=True)
+                await fs.admin.tokens.revoke("ci", shares=True)
         await revoke_token_and_its_shares(fs, "ci")
-        assert (await fs.token_list(), await fs.shares()) == ([], [earlier])
+        assert (await fs.admin.tokens.list(), await fs.shares.list()) == ([], [earlier])

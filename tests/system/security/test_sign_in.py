@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import pytest
 
-from raftfs import AsyncClient, Credential, errors, limits
+from raftfs import Credential, errors, limits
 from raftfs.client.doctor import diagnose
 from raftfs.client.http.request import Request, json_request
 from raftfs.config import FrontendConfig
@@ -23,58 +21,10 @@ from raftfs.models.sign_in import Binding, BindingRequest
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.issuer import DISCOVERY, Issuer, new_key
+from tests.system.security.sign_in_site import FLOW, Site, assert_revoked, issuer, site
 from tests.system.security.token_requests import AUTH, ROOT
 
-FLOW = {"code_verifier": "v" * 43, "redirect_uri": "http://127.0.0.1/callback", "nonce": "n1"}
-
-
-class Site:
-    """A cluster with the providers "company" and "pods". All clients use the last node."""
-
-    def __init__(self, cluster: InProcessCluster, issuer: Issuer, stack: AsyncExitStack) -> None:
-        self.cluster, self.issuer, self.url, self._stack = cluster, issuer, cluster.urls[-1], stack
-        self.admin, self.anonymous = self.client(ROOT), self.client(None)
-
-    def client(self, token: str | Credential | None) -> AsyncClient:
-        client = AsyncClient(self.url, token=token.secret if isinstance(token, Credential) else token, direct=False)
-        self._stack.push_async_callback(client.close)
-        return client
-
-    async def sign_in(self, **person: Any) -> Credential:
-        self.issuer.person |= person
-        return await self.anonymous.sign_in_with_code("company", self.issuer.authorize(**FLOW), **FLOW)
-
-    async def post(self, body: dict[str, Any], **headers: str) -> aiohttp.ClientResponse:
-        async with aiohttp.request("POST", f"{self.url}/v1/session", json=body, headers=headers) as response:
-            await response.read()
-            return response
-
-    @property
-    def log_index(self) -> int:
-        return self.cluster.nodes["n1"].service.reader.applied_position().index
-
-
-@pytest.fixture
-def issuer() -> Iterator[Issuer]:
-    with Issuer() as issuer:
-        yield issuer
-
-
-@pytest.fixture
-async def site(tmp_path: Path, issuer: Issuer, request: pytest.FixtureRequest) -> AsyncIterator[Site]:
-    providers = [issuer.provider(), issuer.provider("pods", client_id=None, audiences=["files"])]
-    auth = AUTH.model_copy(update={"providers": providers})
-    async with AsyncExitStack() as stack:
-        cluster = InProcessCluster(tmp_path, auth=auth, **getattr(request, "param", {"nodes": 1}))
-        site = Site(await stack.enter_async_context(cluster), issuer, stack)
-        if "version" not in getattr(request, "param", {}):
-            await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
-        yield site
-
-
-async def assert_revoked(client: AsyncClient) -> None:
-    with pytest.raises(errors.Unauthorized):
-        await client.stat("/")
+__all__ = ["issuer", "site"]  # fixtures
 
 
 @pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
@@ -86,28 +36,28 @@ async def test_every_flow_yields_a_session_with_the_bound_permissions(
     async with Frontend(FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=[site.url])) as frontend:
         site.url = frontend.url if server == "frontend" else site.url
         anonymous = site.anonymous = site.client(None)
-        assert [(one.name, one.client_id) for one in await anonymous.providers()] == [
+        assert [(one.name, one.client_id) for one in await anonymous.auth.providers()] == [
             ("company", "raftfs"),
             ("pods", None),
         ]
         assert site.issuer.requests == []
-        details = await anonymous.provider("company")
+        details = await anonymous.auth.provider("company")
         assert (details.authorization_endpoint, details.device_flow) == (f"{site.issuer.url}/authorize", True)
         site.issuer.device_errors = ["authorization_pending"]
         sessions = [
             await site.sign_in(),
-            await anonymous.sign_in_with_device("company", await anonymous.device_authorization("company")),
-            await anonymous.sign_in_with_jwt(site.issuer.jwt()),
+            await anonymous.auth.login_with_device("company", await anonymous.auth.start_device_login("company")),
+            await anonymous.auth.login_with_jwt(site.issuer.jwt()),
         ]
         for session in sessions:
             client = site.client(session)
             await client.write("/team/a", b"x", parents=True)
             with pytest.raises(errors.Forbidden, match="company:u1 has writer:/team"):
                 await client.write("/other", b"x")
-            me = await client.whoami()
+            me = await client.auth.whoami()
             assert (me.name, me.kind, me.person, me.display_name) == (session.name, "session", "company:u1", "editor")
             assert me.expires_ms == session.created_ms + limits.SESSION_S_DEFAULT * 1000
-            await client.sign_out()
+            await client.auth.logout()
             await assert_revoked(client)
     lines = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
     created = [(one["caller"], one["subject"]) for one in lines if one["route"] == "session" and one["status"] == 201]
@@ -116,31 +66,33 @@ async def test_every_flow_yields_a_session_with_the_bound_permissions(
 
 
 async def test_issuer_and_audience_select_the_provider_of_a_jwt(site: Site) -> None:
-    await site.admin.binding_set("ci", "pods", "kubernetes.io.namespace", "ci", ["reader:/builds"])
+    await site.admin.admin.bindings.create("ci", "pods", "kubernetes.io.namespace", "ci", ["reader:/builds"])
     claims: dict[str, Any] = {"sub": "repo:a/b:ref:refs/heads/main", "kubernetes.io": {"namespace": "ci"}}
-    session = await site.anonymous.sign_in_with_jwt(site.issuer.jwt(aud=["files"], **claims), expires_s=900)
+    session = await site.anonymous.auth.login_with_jwt(site.issuer.jwt(aud=["files"], **claims), expires_s=900)
     assert (session.person, session.expires_ms) == (f"pods:{claims['sub']}", session.created_ms + 900_000)
     assert [grant.prefix for grant in session.grants] == ["/builds"]  # the group staff is bound only at company
     with pytest.raises(errors.Forbidden, match="cannot create personal keys"):
-        await site.client(session).key_create("forever")
+        await site.client(session).auth.create_key("forever")
     with pytest.raises(errors.InvalidJwt, match="but the configured issuers are"):
-        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(iss="https://other.invalid"))
+        await site.anonymous.auth.login_with_jwt(site.issuer.jwt(iss="https://other.invalid"))
     with pytest.raises(errors.SignInFailed, match="no client_id"):
-        await site.anonymous.device_authorization("pods")
+        await site.anonymous.auth.start_device_login("pods")
     with pytest.raises(errors.NotFound, match="it has company, pods"):
-        await site.anonymous.provider("compnay")
-    await site.admin.person_revoke(f"pods:{claims['sub']}")
+        await site.anonymous.auth.provider("compnay")
+    await site.admin.admin.tokens.revoke_person(f"pods:{claims['sub']}")
     await assert_revoked(site.client(session))
 
 
 async def test_binding_admits_only_the_release_tags_of_one_repository(site: Site) -> None:
     conditions = ["repository_id=4711", "ref^=refs/tags/v", "event_name=push"]
-    created = await site.admin.binding_set("release", "pods", grants=["writer:/releases"], conditions=conditions)
+    created = await site.admin.admin.bindings.create(
+        "release", "pods", grants=["writer:/releases"], conditions=conditions
+    )
     assert (sorted(map(str, created.conditions)), created.warnings) == (sorted(conditions), [])
 
     async def run_job(**claims: Any) -> Credential:
         release = {"aud": "files", "repository_id": "4711", "ref": "refs/tags/v1.0", "event_name": "push"}
-        return await site.anonymous.sign_in_with_jwt(site.issuer.jwt(**release | claims))
+        return await site.anonymous.auth.login_with_jwt(site.issuer.jwt(**release | claims))
 
     await run_job(ref="refs/tags/v1.1")
     for other in (
@@ -153,17 +105,19 @@ async def test_binding_admits_only_the_release_tags_of_one_repository(site: Site
             await run_job(**other)
 
     job = site.client(await run_job())
-    await site.admin.binding_set(
+    await site.admin.admin.bindings.create(
         "release", "pods", "event_name", "push", ["writer:/releases"], conditions=conditions[1::-1]
     )
     await job.write("/releases/app.tar", b"x", parents=True)  # the same conditions, in another order
-    await site.admin.binding_set("release", "pods", grants=["writer:/releases"], conditions=conditions[:2])
+    await site.admin.admin.bindings.create("release", "pods", grants=["writer:/releases"], conditions=conditions[:2])
     await assert_revoked(job)
 
 
 async def test_replicator_of_release_0_2_0_cannot_drop_a_condition(site: Site) -> None:
-    await site.admin.binding_set("release", "pods", "repository_id", "1", ["writer:/"], conditions=["ref_type=tag"])
-    release, staff = await site.admin.binding_list()
+    await site.admin.admin.bindings.create(
+        "release", "pods", "repository_id", "1", ["writer:/"], conditions=["ref_type=tag"]
+    )
+    release, staff = await site.admin.admin.bindings.list()
     assert (staff.claim, staff.value) == ("groups", "staff")
     known_fields = release.model_dump(include={"provider", "claim", "value", "grants"})
     request = json_request("PUT", "/v1/bindings/copy", BindingRequest(**known_fields), None)
@@ -173,23 +127,27 @@ async def test_replicator_of_release_0_2_0_cannot_drop_a_condition(site: Site) -
 
 @pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
 async def test_format_5_accepts_only_one_exact_condition(site: Site) -> None:
-    await site.admin.binding_set("staff", "company", grants=["writer:/team"], conditions=["groups=staff"])
+    await site.admin.admin.bindings.create("staff", "company", grants=["writer:/team"], conditions=["groups=staff"])
     for conditions in (["groups^=staff"], ["groups=staff", "sub=u1"]):
         with pytest.raises(errors.UpgradeUnfinished):
-            await site.admin.binding_set("staff", "company", grants=["writer:/team"], conditions=conditions)
+            await site.admin.admin.bindings.create("staff", "company", grants=["writer:/team"], conditions=conditions)
     await site.sign_in()
 
 
 async def test_editable_claim_must_be_trusted_once(site: Site) -> None:
     with pytest.raises(errors.InvalidRequest, match="--trust-claims"):
-        await site.admin.binding_set("ada", "company", "groups", "staff", ["admin:/"], conditions=["upn^=ada@"])
+        await site.admin.admin.bindings.create(
+            "ada", "company", "groups", "staff", ["admin:/"], conditions=["upn^=ada@"]
+        )
     with pytest.raises(errors.InvalidRequest, match="cannot use the claim email"):
-        await site.admin.binding_set("ada", "company", "email", "ada@example.org", ["admin:/"], trust_claims=True)
-    await site.admin.binding_set("ada", "company", "upn", "ada@example.org", ["admin:/"], trust_claims=True)
-    second = await site.admin.binding_set("bob", "company", "upn", "bob@example.org", ["admin:/"])
+        await site.admin.admin.bindings.create(
+            "ada", "company", "email", "ada@example.org", ["admin:/"], trust_claims=True
+        )
+    await site.admin.admin.bindings.create("ada", "company", "upn", "ada@example.org", ["admin:/"], trust_claims=True)
+    second = await site.admin.admin.bindings.create("bob", "company", "upn", "bob@example.org", ["admin:/"])
     assert "anybody who can change their upn" in second.warnings[0]
     with pytest.raises(errors.InvalidRequest, match="--trust-claims"):
-        await site.admin.binding_set("eve", "pods", "upn", "eve@example.org", ["admin:/"])
+        await site.admin.admin.bindings.create("eve", "pods", "upn", "eve@example.org", ["admin:/"])
 
 
 async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Path, issuer: Issuer) -> None:
@@ -202,25 +160,25 @@ async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Pa
         cluster = InProcessCluster(tmp_path, nodes=1, auth=AUTH.model_copy(update={"providers": providers}))
         site = Site(await stack.enter_async_context(cluster), issuer, stack)
         for name, key in keys.items():
-            await site.admin.binding_set(name, name, "sub", "u1", [f"writer:/{name}"])
-            session = await site.anonymous.sign_in_with_jwt(issuer.jwt(key=key))
+            await site.admin.admin.bindings.create(name, name, "sub", "u1", [f"writer:/{name}"])
+            session = await site.anonymous.auth.login_with_jwt(issuer.jwt(key=key))
             assert (session.person, [grant.prefix for grant in session.grants]) == (f"{name}:u1", [f"/{name}"])
             with pytest.raises(errors.JwtExpired):
-                await site.anonymous.sign_in_with_jwt(issuer.jwt(key=key, exp=1))
+                await site.anonymous.auth.login_with_jwt(issuer.jwt(key=key, exp=1))
         with pytest.raises(errors.ProviderUnavailable, match="keys_file"):  # its keys might have matched
-            await site.anonymous.sign_in_with_jwt(issuer.jwt())
+            await site.anonymous.auth.login_with_jwt(issuer.jwt())
 
 
 async def test_rejected_sign_ins_add_nothing_to_the_log(site: Site) -> None:
     before, valid = site.log_index, {"jwt": site.issuer.jwt(), "sha256": "a" * 64}
     with pytest.raises(errors.NoBinding, match=r"company:u1 \(editor\) .*company reported no groups"):
-        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(groups=None))
+        await site.anonymous.auth.login_with_jwt(site.issuer.jwt(groups=None))
     with pytest.raises(errors.NoBinding):
         await site.sign_in(groups=["staff; admins", "Staff"])
     with pytest.raises(errors.JwtExpired):
-        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(exp=1))
+        await site.anonymous.auth.login_with_jwt(site.issuer.jwt(exp=1))
     with pytest.raises(errors.SignInFailed, match="invalid_grant"):
-        await site.anonymous.sign_in_with_code("company", "guessed", **FLOW)
+        await site.anonymous.auth.login_with_code("company", "guessed", **FLOW)
     assert (await site.post(valid, **{"Raftfs-Lease": "/lease=1"})).status == 400
     assert (await site.post(valid, Origin="https://other.invalid")).status == 403
     assert site.log_index == before
@@ -234,19 +192,19 @@ async def test_retry_with_a_spent_code_returns_the_same_session(site: Site) -> N
 
 
 async def test_device_flow_reports_slow_down_and_denial(site: Site) -> None:
-    device = await site.anonymous.device_authorization("company")
+    device = await site.anonymous.auth.start_device_login("company")
     site.issuer.device_errors = ["slow_down", "access_denied"]
     response = await site.post({"provider": "company", "device_code": device.device_code, "sha256": "a" * 64})
     assert (response.headers["Raftfs-Error"], response.headers["Retry-After"]) == ("authorization_pending", "5")
     with pytest.raises(errors.SignInFailed, match="access_denied"):
-        await site.anonymous.sign_in_with_device("company", device)
+        await site.anonymous.auth.login_with_device("company", device)
 
 
 async def test_failing_userinfo_fails_the_sign_in_and_spares_the_keys(site: Site) -> None:
     site.issuer.person, site.issuer.userinfo = {"sub": "u1"}, {"groups": "staff", "email": "editor\n@example.org"}
     session = await site.sign_in()
     assert session.display_name == "editor@example.org"
-    key = site.client(await site.client(session).key_create("laptop"))
+    key = site.client(await site.client(session).auth.create_key("laptop"))
     site.issuer.replies["/userinfo"] = 500, {}
     with pytest.raises(errors.ProviderUnavailable, match="status 500"):
         await site.sign_in()
@@ -259,9 +217,9 @@ async def test_failing_userinfo_fails_the_sign_in_and_spares_the_keys(site: Site
 
 @pytest.mark.parametrize("cause", ["overage", "userinfo"])
 async def test_unknown_claim_affects_only_its_own_bindings(site: Site, cause: str) -> None:
-    await site.admin.binding_set("operators", "company", "roles", "storage", ["writer:/ops"])
+    await site.admin.admin.bindings.create("operators", "company", "roles", "storage", ["writer:/ops"])
     owner = site.client(await site.sign_in(roles=["storage"]))
-    keys = {name: await owner.key_create(name, [f"writer:/{name}"]) for name in ("ops", "team")}
+    keys = {name: await owner.auth.create_key(name, [f"writer:/{name}"]) for name in ("ops", "team")}
     if cause == "overage":
         site.issuer.person["_claim_names"] = {"roles": "elsewhere"}
     else:
@@ -270,34 +228,34 @@ async def test_unknown_claim_affects_only_its_own_bindings(site: Site, cause: st
 
     session = await site.sign_in()
     assert [grant.prefix for grant in session.grants] == ["/team"]
-    expiries = {key.name: key.expires_ms for key in await site.client(session).key_list()}
+    expiries = {key.name: key.expires_ms for key in await site.client(session).auth.list_keys()}
     extended_ms = session.created_ms + limits.PERSONAL_KEY_S_DEFAULT * 1000
     assert expiries == {keys["ops"].name: keys["ops"].expires_ms, keys["team"].name: extended_ms}
 
     with pytest.raises((errors.NoBinding, errors.ProviderUnavailable), match=r"withheld the claim roles|status 401"):
         await site.sign_in(groups=["former"])
     await assert_revoked(site.client(keys["team"]))  # the groups are known
-    await site.client(keys["ops"]).whoami()
-    await site.admin.binding_delete("operators")
+    await site.client(keys["ops"]).auth.whoami()
+    await site.admin.admin.bindings.delete("operators")
     await assert_revoked(site.client(keys["ops"]))
 
 
 @pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
 async def test_format_5_rejects_a_sign_in_that_would_revoke_keys_without_evidence(site: Site) -> None:
-    await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
-    key = await site.client(await site.sign_in()).key_create("laptop")
+    await site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
+    key = await site.client(await site.sign_in()).auth.create_key("laptop")
     with pytest.raises(errors.NoBinding, match="withheld the claim groups"):
         await site.sign_in(groups=None, hasgroups=True)
-    await site.client(key).whoami()
+    await site.client(key).auth.whoami()
 
 
 async def test_device_flow_survives_some_failed_polls(site: Site) -> None:
     failures = ["temporarily_unavailable"] * limits.DEVICE_POLL_FAILURES_MAX
     site.issuer.device_errors = [*failures[1:], "authorization_pending", *failures[1:]]
-    await site.anonymous.sign_in_with_device("company", await site.anonymous.device_authorization("company"))
+    await site.anonymous.auth.login_with_device("company", await site.anonymous.auth.start_device_login("company"))
     site.issuer.device_errors = failures
     with pytest.raises(errors.ProviderUnavailable, match="status 503"):
-        await site.anonymous.sign_in_with_device("company", await site.anonymous.device_authorization("company"))
+        await site.anonymous.auth.login_with_device("company", await site.anonymous.auth.start_device_login("company"))
 
 
 @pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
@@ -308,14 +266,14 @@ async def test_administrator_sees_the_rejections_of_all_nodes(site: Site, caplog
             await site.sign_in(groups=["/staff"], realm={"roles": ["a"]}, _claim_sources={"a": {"access_token": "x"}})
     for _ in range(limits.SIGN_IN_REJECTIONS_MAX + 1):
         with pytest.raises(errors.InvalidJwt):
-            await site.anonymous.sign_in_with_jwt(site.issuer.jwt(key=new_key(), sub="forged"))
+            await site.anonymous.auth.login_with_jwt(site.issuer.jwt(key=new_key(), sub="forged"))
     audited = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
     assert audited[-1]["provider"] == "company"
     assert "matches no key" in audited[-1]["reason"]
 
     for url in site.cluster.urls:
         site.url = url
-        found = await site.client(ROOT).rejected_sign_ins()
+        found = await site.client(ROOT).admin.bindings.rejections()
         (person,) = [one for one in found.rejections if one.person or one.claims]
         assert (len(found.rejections), found.unreachable) == (limits.SIGN_IN_REJECTIONS_MAX + 1, [])
         assert (person.person, person.display_name, person.error) == ("company:u1", "editor", "no_binding")
@@ -325,49 +283,53 @@ async def test_administrator_sees_the_rejections_of_all_nodes(site: Site, caplog
 
 async def test_personal_keys_belong_to_their_person(site: Site) -> None:
     owner, other = site.client(await site.sign_in()), site.client(await site.sign_in(sub="u2"))
-    created = await owner.key_create("my-laptop", ["reader:/team/docs/"])
+    created = await owner.auth.create_key("my-laptop", ["reader:/team/docs/"])
     key = site.client(created)
     assert (created.kind, created.label, created.person) == ("personal_key", "my-laptop", "company:u1")
-    assert ([one.name for one in await owner.key_list()], await other.key_list()) == ([created.name], [])
-    assert [one.kind for one in await site.admin.person_tokens("company:u1")] == ["personal_key", "session"]
-    assert (len(await site.admin.person_tokens()), await site.admin.token_list()) == (3, [])
+    assert ([one.name for one in await owner.auth.list_keys()], await other.auth.list_keys()) == ([created.name], [])
+    assert [one.kind for one in await site.admin.admin.tokens.list_person("company:u1")] == ["personal_key", "session"]
+    assert (len(await site.admin.admin.tokens.list_person()), await site.admin.admin.tokens.list()) == (3, [])
     for forbidden in (
-        owner.key_create("wider", ["writer:/"]), key.key_create("child"), key.key_list(), key.sign_out(),
-        other.token_revoke(created.name), key.token_revoke((await owner.whoami()).name or ""),
-    ):  # fmt: skip
+        owner.auth.create_key("wider", ["writer:/"]),
+        key.auth.create_key("child"),
+        key.auth.list_keys(),
+        key.auth.logout(),
+        other.admin.tokens.revoke(created.name),
+        key.admin.tokens.revoke((await owner.auth.whoami()).name or ""),
+    ):
         with pytest.raises(errors.Forbidden):
             await forbidden
     with pytest.raises(errors.InvalidRequest, match="invalid label 'my laptop'"):
-        await owner.key_create("my laptop")
+        await owner.auth.create_key("my laptop")
     with pytest.raises(errors.NotFound):
-        await other.key_revoke(created.name)
+        await other.auth.revoke_key(created.name)
     await key.stat("/")
-    await owner.key_revoke(created.name)
+    await owner.auth.revoke_key(created.name)
     await assert_revoked(key)
 
 
 async def test_administrators_end_sessions_and_keys_at_once(site: Site) -> None:
-    await site.admin.binding_set("root", "company", "sub", "u1", ["admin:/"])
+    await site.admin.admin.bindings.create("root", "company", "sub", "u1", ["admin:/"])
     leaving, staying = site.client(await site.sign_in()), site.client(await site.sign_in(sub="u2"))
-    key = site.client(await leaving.key_create("laptop"))
+    key = site.client(await leaving.auth.create_key("laptop"))
     await leaving.mkdir("/team")
-    await leaving.share("/team")
-    await leaving.token_create("made", ["reader:/"])
-    assert [one.maker for one in await site.admin.shares()] == ["company:u1"]
-    assert [one.created_by for one in await site.admin.token_list()] == ["company:u1"]
+    await leaving.shares.create("/team")
+    await leaving.admin.tokens.create("made", ["reader:/"])
+    assert [one.maker for one in await site.admin.shares.list()] == ["company:u1"]
+    assert [one.created_by for one in await site.admin.admin.tokens.list()] == ["company:u1"]
     with pytest.raises(errors.InvalidRequest, match="PROVIDER:SUB"):
-        await site.admin.person_revoke("editor")
-    await site.admin.person_revoke("company:u1", shares=True, tokens=True)
-    assert (await site.admin.shares(), await site.admin.token_list()) == ([], [])
+        await site.admin.admin.tokens.revoke_person("editor")
+    await site.admin.admin.tokens.revoke_person("company:u1", shares=True, tokens=True)
+    assert (await site.admin.shares.list(), await site.admin.admin.tokens.list()) == ([], [])
     await assert_revoked(leaving)
     await assert_revoked(key)
-    await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])  # unchanged
+    await site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])  # unchanged
     await staying.stat("/")
-    await site.admin.binding_delete("staff")
+    await site.admin.admin.bindings.delete("staff")
     await assert_revoked(staying)
     with pytest.raises(errors.InvalidRequest, match="cannot use the claim email"):
-        await site.admin.binding_set("mail", "company", "email", "editor@example.org", ["reader:/"])
-    assert [one.name for one in await site.admin.binding_list()] == ["root"]
+        await site.admin.admin.bindings.create("mail", "company", "email", "editor@example.org", ["reader:/"])
+    assert [one.name for one in await site.admin.admin.bindings.list()] == ["root"]
 
 
 async def test_one_address_cannot_use_up_the_rate_limit_of_a_provider(site: Site) -> None:
@@ -381,7 +343,7 @@ async def test_one_address_cannot_use_up_the_rate_limit_of_a_provider(site: Site
 
 @pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
 async def test_doctor_reports_providers_and_bindings(site: Site) -> None:
-    await site.admin.binding_set("typo", "compnay", "groups", "staff", ["reader:/"])
+    await site.admin.admin.bindings.create("typo", "compnay", "groups", "staff", ["reader:/"])
     site.issuer.replies[DISCOVERY] = 503, {}
     second = site.cluster.nodes["n2"]
     await second.stop()
@@ -412,7 +374,11 @@ async def test_tokens_work_while_the_provider_hangs(site: Site) -> None:
 
 @pytest.mark.parametrize("site", [{"nodes": 1, "version": 4}], indirect=True)
 async def test_format_4_rejects_sign_ins_without_spending_the_code(site: Site) -> None:
-    for call in (site.sign_in(), site.admin.binding_set("staff", "company", "groups", "staff", ["reader:/"])):
+    for call in (site.sign_in(), site.admin.admin.bindings.create("staff", "company", "groups", "staff", ["reader:/"])):
         with pytest.raises(errors.UpgradeUnfinished):
             await call
-    assert (site.issuer.requests, await site.admin.binding_list(), await site.admin.person_tokens()) == ([], [], [])
+    assert (
+        site.issuer.requests,
+        await site.admin.admin.bindings.list(),
+        await site.admin.admin.tokens.list_person(),
+    ) == ([], [], [])

@@ -12,7 +12,7 @@ from raftfs.common.net.tokens import make_token, s3_token
 from raftfs.server.state import Reader, commands
 from raftfs.server.state.access.tokens import find_token
 from tests.support.iam_policies import allow, policy
-from tests.system.security.test_sign_in import Site, issuer, site
+from tests.system.security.sign_in_site import Site, issuer, site
 from tests.system.security.token_requests import sha256
 
 __all__ = ["issuer", "site"]
@@ -22,27 +22,27 @@ TEAM = policy(allow("GetObject", "team/*"))
 ORDINARY = {"token", "certificate", "S3 key", "issuer"}
 
 _REQUESTS: dict[str, Callable[[AsyncClient, str], Awaitable[object]]] = {
-    "revoke": lambda fs, name: fs.token_revoke(name),
-    "revoke with shares": lambda fs, name: fs.token_revoke(name, shares=True),
-    "revoke with descendants": lambda fs, name: fs.token_revoke(name, descendants=True),
-    "replace": lambda fs, name: fs.token_create(name, ["writer:/team"], replace=True),
-    "replace with an S3 key": lambda fs, name: fs.token_create(name, ["writer:/team"], s3=True, replace=True),
+    "revoke": lambda fs, name: fs.admin.tokens.revoke(name),
+    "revoke with shares": lambda fs, name: fs.admin.tokens.revoke(name, shares=True),
+    "revoke with descendants": lambda fs, name: fs.admin.tokens.revoke(name, descendants=True),
+    "replace": lambda fs, name: fs.admin.tokens.create(name, ["writer:/team"], replace=True),
+    "replace with an S3 key": lambda fs, name: fs.admin.tokens.create(name, ["writer:/team"], s3=True, replace=True),
 }
 """What the administrator of a directory may do to the ordinary tokens within it."""
 
 _OTHER_REQUESTS: dict[str, Callable[[AsyncClient, str], Awaitable[object]]] = {
-    "create": lambda fs, name: fs.token_create(name, ["writer:/team"]),
-    "set user": lambda fs, name: fs.user_set(name, secret="another secret"),
-    "attach": lambda fs, name: fs.policy_attach(name, ["readonly"]),
-    "delete user": lambda fs, name: fs.user_delete(name),
-    "create service account": lambda fs, name: fs.service_account_create(name, "another secret"),
-    "create service account for": lambda fs, name: fs.service_account_create("new", SECRET, parent=name),
-    "update service account": lambda fs, name: fs.service_account_update(name, enabled=False),
-    "delete service account": lambda fs, name: fs.service_account_delete(name),
-    "revoke personal key": lambda fs, name: fs.key_revoke(name),
-    "revoke person": lambda fs, name: fs.person_revoke("company:u1"),
-    "delete binding": lambda fs, name: fs.binding_delete("staff"),
-    "revoke the descendants of a former creator": lambda fs, name: fs.token_revoke("former", descendants=True),
+    "create": lambda fs, name: fs.admin.tokens.create(name, ["writer:/team"]),
+    "set user": lambda fs, name: fs.admin.users.set(name, secret="another secret"),
+    "attach": lambda fs, name: fs.admin.users.attach(name, ["readonly"]),
+    "delete user": lambda fs, name: fs.admin.users.delete(name),
+    "create service account": lambda fs, name: fs.admin.service_accounts.create(name, "another secret"),
+    "create service account for": lambda fs, name: fs.admin.service_accounts.create("new", SECRET, parent=name),
+    "update service account": lambda fs, name: fs.admin.service_accounts.set(name, enabled=False),
+    "delete service account": lambda fs, name: fs.admin.service_accounts.delete(name),
+    "revoke personal key": lambda fs, name: fs.auth.revoke_key(name),
+    "revoke person": lambda fs, name: fs.admin.tokens.revoke_person("company:u1"),
+    "delete binding": lambda fs, name: fs.admin.bindings.delete("staff"),
+    "revoke the descendants of a former creator": lambda fs, name: fs.admin.tokens.revoke("former", descendants=True),
 }
 
 
@@ -53,21 +53,21 @@ def reader_of(site: Site) -> Reader:
 async def create_rows(site: Site) -> dict[str, str]:
     """Create a row of each kind that has access only within /team, and return their names."""
     admin = site.admin
-    await admin.policy_set("team", TEAM)
-    former = site.client(await admin.token_create("former", ["admin:/"]))
-    await former.user_set("user", secret=SECRET, policies=["team"])
-    await former.user_set("disabled", secret=SECRET, policies=["team"], enabled=False)
-    await former.service_account_create("of-user", SECRET, parent="user")
-    await admin.token_revoke("former")
-    await admin.token_create("token", ["reader:/team"])
-    await admin.certificate_allow("certificate", ["reader:/team"])
-    await admin.token_create("s3", ["reader:/team"], s3=True)
-    await admin.token_create("issuer", ["admin:/team"], issuer=True)
-    wide = site.client(await admin.token_create("wide", ["admin:/"]))
-    await wide.service_account_create("narrow", SECRET, policy=TEAM)
-    temporary = await site.client(s3_token(SECRET, "user")).temporary_key_create(expires_s=3600)
+    await admin.admin.policies.set("team", TEAM)
+    former = site.client(await admin.admin.tokens.create("former", ["admin:/"]))
+    await former.admin.users.set("user", secret=SECRET, policies=["team"])
+    await former.admin.users.set("disabled", secret=SECRET, policies=["team"], enabled=False)
+    await former.admin.service_accounts.create("of-user", SECRET, parent="user")
+    await admin.admin.tokens.revoke("former")
+    await admin.admin.tokens.create("token", ["reader:/team"])
+    await admin.admin.tokens.allow_certificate("certificate", ["reader:/team"])
+    await admin.admin.tokens.create("s3", ["reader:/team"], s3=True)
+    await admin.admin.tokens.create("issuer", ["admin:/team"], issuer=True)
+    wide = site.client(await admin.admin.tokens.create("wide", ["admin:/"]))
+    await wide.admin.service_accounts.create("narrow", SECRET, policy=TEAM)
+    temporary = await site.client(s3_token(SECRET, "user")).auth.create_temporary_key(expires_s=3600)
     session = await site.sign_in()
-    key = await site.client(session).key_create("laptop")
+    key = await site.client(session).auth.create_key("laptop")
     return {
         "token": "token",
         "certificate": "certificate",
@@ -86,8 +86,8 @@ async def create_rows(site: Site) -> dict[str, str]:
 @pytest.mark.parametrize("request_name", _REQUESTS)
 async def test_a_directory_administrator_manages_only_ordinary_tokens(site: Site, request_name: str) -> None:
     rows = await create_rows(site)
-    lead = site.client(await site.admin.token_create("lead", ["admin:/team"]))
-    assert {one.name for one in await lead.token_list()} == {"lead", *(rows[kind] for kind in ORDINARY)}
+    lead = site.client(await site.admin.admin.tokens.create("lead", ["admin:/team"]))
+    assert {one.name for one in await lead.admin.tokens.list()} == {"lead", *(rows[kind] for kind in ORDINARY)}
     for kind, name in rows.items():
         before = reader_of(site).run_query(find_token, name=name)
         assert before is not None
@@ -104,7 +104,7 @@ async def test_a_directory_administrator_manages_only_ordinary_tokens(site: Site
 
 async def test_no_other_route_lets_a_directory_administrator_change_a_row(site: Site) -> None:
     rows = await create_rows(site)
-    lead = site.client(await site.admin.token_create("lead", ["admin:/team"]))
+    lead = site.client(await site.admin.admin.tokens.create("lead", ["admin:/team"]))
     before = [reader_of(site).run_query(find_token, name=name) for name in rows.values()]
     for request_name, request in _OTHER_REQUESTS.items():
         for kind, name in rows.items():
@@ -123,22 +123,22 @@ async def test_a_personal_key_is_not_revoked_as_a_descendant_of_its_importer(sit
     key = commands.ImportToken(token, None, 2**42, 0, person, ["staff"], None, None, lineage)
     await site.cluster.nodes["n1"].service.proposer.propose(key)
     for prefix, rejection in (("/team", errors.Forbidden), ("/other", errors.NotFound)):
-        lead = site.client(await site.admin.token_create(prefix[1:], [f"admin:{prefix}"]))
+        lead = site.client(await site.admin.admin.tokens.create(prefix[1:], [f"admin:{prefix}"]))
         with pytest.raises(rejection):
-            await lead.token_revoke("replicator", descendants=True)
-    await site.admin.token_revoke("replicator", descendants=True)
+            await lead.admin.tokens.revoke("replicator", descendants=True)
+    await site.admin.admin.tokens.revoke("replicator", descendants=True)
     assert reader_of(site).run_query(find_token, name="imported") is None
 
 
 async def test_owners_list_and_revoke_their_own_rows(site: Site) -> None:
-    await site.admin.policy_set("team", TEAM)
-    await site.admin.user_set("user", secret=SECRET, policies=["team"])
+    await site.admin.admin.policies.set("team", TEAM)
+    await site.admin.admin.users.set("user", secret=SECRET, policies=["team"])
     user = site.client(s3_token(SECRET, "user"))
-    await user.service_account_create("own", SECRET)
-    assert [one.name for one in await user.token_list()] == ["own"]
-    await user.token_revoke("own")
+    await user.admin.service_accounts.create("own", SECRET)
+    assert [one.name for one in await user.admin.tokens.list()] == ["own"]
+    await user.admin.tokens.revoke("own")
     session = site.client(await site.sign_in())
-    await session.token_revoke((await session.key_create("laptop")).name)
+    await session.admin.tokens.revoke((await session.auth.create_key("laptop")).name)
 
 
 def test_each_field_of_a_token_is_known_to_tell_its_kind_or_not() -> None:

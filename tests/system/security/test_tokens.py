@@ -15,7 +15,7 @@ from raftfs.common.net.tokens import make_token, read_or_create_token
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.state.commands import ChunkRef, CommitFile, Grant, UploadAbort, UploadBegin, UploadChunk
 from tests.support.ports import free_address
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
@@ -379,17 +379,17 @@ async def test_client_reloads_validates_and_does_not_leak_tokens(cluster: InProc
     read_or_create_token(file)
     async with AsyncClient(url, token=ROOT) as root, AsyncClient(url, token=f"@{file}") as client:
         with pytest.raises(errors.Unauthorized):
-            await client.whoami()
-        await root.token_create("kept", ["reader:/mine"], token=read_or_create_token(file))
-        assert (await client.whoami()).name == "kept"
-        file.write_text(await root.token_create("next", ["reader:/mine"]))
-        assert (await client.whoami()).name == "next", "the file is read anew"
-        assert [token.name for token in await root.token_list()] == ["kept", "next"]
+            await client.auth.whoami()
+        await root.admin.tokens.create("kept", ["reader:/mine"], token=read_or_create_token(file))
+        assert (await client.auth.whoami()).name == "kept"
+        file.write_text(await root.admin.tokens.create("next", ["reader:/mine"]))
+        assert (await client.auth.whoami()).name == "next", "the file is read anew"
+        assert [token.name for token in await root.admin.tokens.list()] == ["kept", "next"]
         assert ROOT not in repr(root) + repr(root.options)
         assert pickle.loads(pickle.dumps(root)).options == root.options
         for grants in (["owner:/"], ["reader"], "reader:mine"):
             with pytest.raises(errors.InvalidRequest, match="is not a valid permission"):
-                await root.token_create("x", grants)
+                await root.admin.tokens.create("x", grants)
     for wrong, says in (
         (f"@{tmp_path}/none", "cannot be read"),
         ("secret", "does not contain a raftfs access token"),

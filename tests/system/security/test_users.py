@@ -15,7 +15,7 @@ from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import write_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.models.iam_policy import CANNED_POLICIES
-from tests.portable.conftest import Clusters
+from tests.copying.portable.conftest import Clusters
 from tests.support.iam_policies import allow, deny, policy
 
 SECRET = "correct horse"
@@ -34,7 +34,7 @@ class Site:
         return await self.clusters.connect(self.root, s3_token(secret, name))
 
     async def token(self, name: str, grant: str, **options: float) -> AsyncClient:
-        return await self.clusters.connect(self.root, await self.root.token_create(name, [grant], **options))
+        return await self.clusters.connect(self.root, await self.root.admin.tokens.create(name, [grant], **options))
 
 
 @pytest.fixture
@@ -44,8 +44,8 @@ async def site(tmp_path: Path) -> AsyncIterator[Site]:
         root = await clusters.start("site")
         for path in ("/a/f", "/b/f"):
             await root.write(path, b"data", parents=True)
-        await root.policy_set("p", READ_A)
-        await root.user_set("ann", secret=SECRET, policies=["p"])
+        await root.admin.policies.set("p", READ_A)
+        await root.admin.users.set("ann", secret=SECRET, policies=["p"])
         yield Site(clusters, root)
 
 
@@ -63,32 +63,32 @@ async def readable(client: AsyncClient) -> str:
 async def test_permissions_follow_policies_and_parents(site: Site) -> None:
     root = site.root
     ann = await site.key("ann")
-    await ann.service_account_create("all", SECRET)
-    await ann.service_account_create("only-b", SECRET, policy=READ_B)
+    await ann.admin.service_accounts.create("all", SECRET)
+    await ann.admin.service_accounts.create("only-b", SECRET, policy=READ_B)
     keys = [ann, await site.key("all"), await site.key("only-b")]
     assert [await readable(key) for key in keys] == ["a", "a", ""]
-    assert await root.policy_attach("ann", ["readonly", "p"]) == ["readonly"]
+    assert await root.admin.users.attach("ann", ["readonly", "p"]) == ["readonly"]
     assert [await readable(key) for key in keys] == ["ab", "ab", "b"]
-    assert await root.policy_detach("ann", ["readonly", "unknown"]) == ["readonly"]
-    await root.policy_set("p", READ_B)
+    assert await root.admin.users.detach("ann", ["readonly", "unknown"]) == ["readonly"]
+    await root.admin.policies.set("p", READ_B)
     assert [await readable(key) for key in keys] == ["b", "b", "b"]
 
-    await ann.service_account_update("all", policy=READ_A)
-    await ann.service_account_update("all", label="kept")
+    await ann.admin.service_accounts.set("all", policy=READ_A)
+    await ann.admin.service_accounts.set("all", label="kept")
     assert await readable(keys[1]) == ""
-    assert (await ann.service_account_update("all", policy="")).label == "kept"
+    assert (await ann.admin.service_accounts.set("all", policy="")).label == "kept"
     assert await readable(keys[1]) == "b"
-    await root.user_set("ann", policies=[])
+    await root.admin.users.set("ann", policies=[])
     assert [await readable(key) for key in keys] == ["", "", ""]
-    await ann.service_account_delete("all")
-    assert [one.name for one in await ann.service_account_list()] == ["only-b"]
+    await ann.admin.service_accounts.delete("all")
+    assert [one.name for one in await ann.admin.service_accounts.list()] == ["only-b"]
 
 
 async def test_disabling_and_deleting_reach_dependent_keys(site: Site) -> None:
     root = site.root
     ann = await site.key("ann")
-    await ann.service_account_create("job", SECRET)
-    temporary = await ann.temporary_key_create(900)
+    await ann.admin.service_accounts.create("job", SECRET)
+    temporary = await ann.auth.create_temporary_key(900)
     keys = [ann, await site.key("job"), await site.clusters.connect(root, s3_token(temporary.secret))]
 
     async def assert_rejected(*clients: AsyncClient) -> None:
@@ -96,31 +96,31 @@ async def test_disabling_and_deleting_reach_dependent_keys(site: Site) -> None:
             with pytest.raises(errors.Unauthorized):
                 await client.read("/a/f")
             with pytest.raises(errors.Unauthorized):
-                await client.service_account_create("late", SECRET)
+                await client.admin.service_accounts.create("late", SECRET)
 
-    await root.user_set("ann", enabled=False)
-    assert not (await root.user_set("ann", secret=SECRET)).enabled
+    await root.admin.users.set("ann", enabled=False)
+    assert not (await root.admin.users.set("ann", secret=SECRET)).enabled
     await assert_rejected(*keys)
     with pytest.raises(errors.NotFound):
-        await root.token_s3_secret("job")
+        await root.admin.tokens.s3_secret("job")
 
-    await root.user_set("ann", enabled=True, secret="another secret")
+    await root.admin.users.set("ann", enabled=True, secret="another secret")
     await assert_rejected(ann)
     keys[0] = await site.key("ann", "another secret")
     assert [await readable(key) for key in keys] == ["a", "a", "a"]
-    await root.service_account_update("job", enabled=False)
+    await root.admin.service_accounts.set("job", enabled=False)
     await assert_rejected(keys[1])
 
-    await root.user_delete("ann")
-    await root.user_set("ann", secret=SECRET, policies=["p"])
+    await root.admin.users.delete("ann")
+    await root.admin.users.set("ann", secret=SECRET, policies=["p"])
     await assert_rejected(*keys)
-    assert await root.service_account_list() == []
+    assert await root.admin.service_accounts.list() == []
 
 
 async def test_restricted_callers_gain_nothing(site: Site) -> None:
     root = site.root
-    await root.service_account_create("job", SECRET, parent="ann", policy=READ_B)
-    await root.user_set("bob", secret=SECRET, policies=["readwrite"])
+    await root.admin.service_accounts.create("job", SECRET, parent="ann", policy=READ_B)
+    await root.admin.users.set("bob", secret=SECRET, policies=["readwrite"])
     callers = [
         await site.key("bob"),
         await site.key("job"),
@@ -128,60 +128,72 @@ async def test_restricted_callers_gain_nothing(site: Site) -> None:
         await site.token("expiring", "admin:/", expires_s=3600),
         await site.token("limited", "admin:/", requests_per_s=1000),
     ]
-    before = (await root.user_list(), await root.policy_list(), await root.service_account_list())
+    before = (await root.admin.users.list(), await root.admin.policies.list(), await root.admin.service_accounts.list())
     for caller in callers:
         for attempt in (
-            caller.policy_set("p", CANNED_POLICIES["consoleAdmin"]),
-            caller.policy_attach("bob", ["consoleAdmin"]),
-            caller.user_set("new", secret=SECRET),
-            caller.user_set("ann", secret="stolen account"),
-            caller.service_account_update("job", secret="stolen account"),
-            caller.service_account_update("job", policy=""),
+            caller.admin.policies.set("p", CANNED_POLICIES["consoleAdmin"]),
+            caller.admin.users.attach("bob", ["consoleAdmin"]),
+            caller.admin.users.set("new", secret=SECRET),
+            caller.admin.users.set("ann", secret="stolen account"),
+            caller.admin.service_accounts.set("job", secret="stolen account"),
+            caller.admin.service_accounts.set("job", policy=""),
         ):
             with pytest.raises((errors.Forbidden, errors.NotFound)):
                 await attempt
     for caller in callers[:3]:
         with pytest.raises(errors.Forbidden):
-            await caller.service_account_create("new", SECRET, parent="ann")
+            await caller.admin.service_accounts.create("new", SECRET, parent="ann")
     for caller in (callers[0], callers[2]):
-        assert await caller.service_account_list("ann") == []
-        for attempt in (caller.service_account("job"), caller.service_account_delete("job")):
+        assert await caller.admin.service_accounts.list("ann") == []
+        for attempt in (caller.admin.service_accounts.show("job"), caller.admin.service_accounts.delete("job")):
             with pytest.raises(errors.NotFound):
                 await attempt
-    assert (await root.user_list(), await root.policy_list(), await root.service_account_list()) == before
-    assert {await root.token_s3_secret(name) for name in ("ann", "job")} == {SECRET}
+    assert (
+        await root.admin.users.list(),
+        await root.admin.policies.list(),
+        await root.admin.service_accounts.list(),
+    ) == before
+    assert {await root.admin.tokens.s3_secret(name) for name in ("ann", "job")} == {SECRET}
 
 
 async def test_whoever_sets_a_secret_becomes_its_creator(site: Site) -> None:
     thief = await site.token("thief", "admin:/")
-    await thief.user_set("ann", secret="stolen account")
-    await site.root.token_revoke("thief", descendants=True)
-    assert await site.root.user_list() == []
+    await thief.admin.users.set("ann", secret="stolen account")
+    await site.root.admin.tokens.revoke("thief", descendants=True)
+    assert await site.root.admin.users.list() == []
 
 
 async def test_mistakes_are_rejected_and_change_nothing(site: Site) -> None:
     root = site.root
-    await root.token_create("plain", ["reader:/"], s3=True)
+    await root.admin.tokens.create("plain", ["reader:/"], s3=True)
     too_many = [f"p{number}" for number in range(limits.USER_POLICIES_MAX)]
-    before = ([one.name for one in await root.token_list()], await root.user_list(), await root.policy_list())
+    before = (
+        [one.name for one in await root.admin.tokens.list()],
+        await root.admin.users.list(),
+        await root.admin.policies.list(),
+    )
     for attempt, error, text in (
-        (root.policy_delete("p"), errors.Conflict, "attached to the user ann"),
-        (root.policy_delete("readonly"), errors.InvalidRequest, "built in"),
-        (root.policy_set("p", policy(deny("GetObject", "a/f"))), errors.InvalidRequest, "(?i)statement 1"),
-        (root.policy_set("two words", READ_A), errors.InvalidRequest, "invalid policy name"),
-        (root.policy_attach("ann", ["readonly", "typo"]), errors.NotFound, "no policy 'typo'"),
-        (root.policy_attach("ann", too_many), errors.InvalidRequest, "number of policies"),
-        (root.policy_attach("plain", ["p"]), errors.NotFound, "no user"),
-        (root.user_set("bob", secret="short", policies=["readonly"]), errors.InvalidRequest, "8 to 128"),
-        (root.user_set("plain", secret=SECRET), errors.AlreadyExists, "not a user"),
-        (root.user_delete("plain"), errors.NotFound, "no user"),
-        (root.service_account_delete("ann"), errors.NotFound, "no service account"),
-        (root.service_account_create("ann", SECRET, parent="plain"), errors.AlreadyExists, "in use"),
-        (root.service_account_create("job", SECRET, parent="ann", policy=""), errors.InvalidRequest, "parsed"),
+        (root.admin.policies.delete("p"), errors.Conflict, "attached to the user ann"),
+        (root.admin.policies.delete("readonly"), errors.InvalidRequest, "built in"),
+        (root.admin.policies.set("p", policy(deny("GetObject", "a/f"))), errors.InvalidRequest, "(?i)statement 1"),
+        (root.admin.policies.set("two words", READ_A), errors.InvalidRequest, "invalid policy name"),
+        (root.admin.users.attach("ann", ["readonly", "typo"]), errors.NotFound, "no policy 'typo'"),
+        (root.admin.users.attach("ann", too_many), errors.InvalidRequest, "number of policies"),
+        (root.admin.users.attach("plain", ["p"]), errors.NotFound, "no user"),
+        (root.admin.users.set("bob", secret="short", policies=["readonly"]), errors.InvalidRequest, "8 to 128"),
+        (root.admin.users.set("plain", secret=SECRET), errors.AlreadyExists, "not a user"),
+        (root.admin.users.delete("plain"), errors.NotFound, "no user"),
+        (root.admin.service_accounts.delete("ann"), errors.NotFound, "no service account"),
+        (root.admin.service_accounts.create("ann", SECRET, parent="plain"), errors.AlreadyExists, "in use"),
+        (root.admin.service_accounts.create("job", SECRET, parent="ann", policy=""), errors.InvalidRequest, "parsed"),
     ):
         with pytest.raises(error, match=text):
             await attempt
-    assert ([one.name for one in await root.token_list()], await root.user_list(), await root.policy_list()) == before
+    assert (
+        [one.name for one in await root.admin.tokens.list()],
+        await root.admin.users.list(),
+        await root.admin.policies.list(),
+    ) == before
 
 
 async def test_deny_overrides_other_policies_until_it_is_detached(site: Site) -> None:

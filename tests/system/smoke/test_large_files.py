@@ -16,7 +16,7 @@ import pytest
 
 from raftfs import AsyncClient, LocalCluster, limits
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.interfaces.mount.conftest import MountProcess, skip_unless_mountable
 from tests.support.http_requests import get, put, send
 from tests.support.ports import free_address
 from tests.support.processes import background_process, wait_until_listening

@@ -85,8 +85,8 @@ async def test_invalid_files_keep_the_previous_certificate_in_use(
             assert caplog.records[-1].levelno == logging.ERROR
             assert await is_trusted(url, good)
         async with AsyncClient(url, ca=good / "ca.crt") as client:
-            session = client._transport.get_session()
-            response = await session.get(f"{url}/metrics", ssl=client._transport._tls_context(url))
+            session = client._transport.channel.get_session()
+            response = await session.get(f"{url}/metrics", ssl=client._transport.channel._tls_context(url))
             text = await response.text()
     assert f'{FAILURES_METRIC}{{listener="frontend"}} {failures:.1f}' in text
     found = re.search(rf'{EXPIRY_METRIC}{{listener="frontend"}} (\S+)', text)

@@ -273,7 +273,7 @@ def test_removed_member_is_rejected_despite_a_valid_certificate(tmp_path: Path) 
         # That handshake came from another process, so the connections to the member are reopened.
         wait_until("it to be connected", lambda: is_connected_to_port(cluster, other, port))
         with cluster.client() as client:
-            client.cluster_remove(victim)
+            client.admin.cluster.remove(victim)
         wait_until(
             "it to be heard no more", lambda: "is not a member" in try_handshake(cluster.peer(other), hello, context)
         )

@@ -22,7 +22,7 @@ from raftfs import LocalCluster, errors
 from raftfs.common.net import certificates
 from raftfs.copying.replication.bucket import Bucket
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import skip_unless_mountable, wait_until_mounted
+from tests.interfaces.mount.conftest import skip_unless_mountable, wait_until_mounted
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.support.http_requests import send
@@ -158,7 +158,10 @@ def test_webhook_of_s3_notifications(machine: Machine, receiver: Receiver, secre
     rule = {"QueueArn": "arn:raftfs:sqs::hook:webhook", "Events": ["s3:ObjectCreated:*"]}
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:  # a backlog must not reach the next test
         fs.mkdir("/bucket")
-        keys = {"aws_access_key_id": "key", "aws_secret_access_key": fs.token_create("key", ["admin:/"], s3=True)}
+        keys = {
+            "aws_access_key_id": "key",
+            "aws_secret_access_key": fs.admin.tokens.create("key", ["admin:/"], s3=True),
+        }
         with (
             machine.start("s3", "run", "--listen", address, *notify, "--endpoint", cluster.url) as gateway,
             closing(boto3.client("s3", endpoint_url=f"http://{address}", region_name="us-east-1", **keys)) as s3,
@@ -179,12 +182,12 @@ def test_identity_provider(machine: Machine, server_tls: ssl.SSLContext) -> None
         LocalCluster(nodes=1, providers=[issuer.provider()]) as cluster,
         cluster.client() as fs,
     ):
-        fs.binding_set("staff", "company", "groups", "staff", ["reader:/"])
+        fs.admin.bindings.create("staff", "company", "groups", "staff", ["reader:/"])
         if machine.is_trusting:
-            assert fs.sign_in_with_jwt(issuer.jwt()).secret
+            assert fs.auth.login_with_jwt(issuer.jwt()).secret
         else:
             with pytest.raises(errors.ProviderUnavailable, match="is not trusted"):
-                fs.sign_in_with_jwt(issuer.jwt(), timeout=1)
+                fs.auth.login_with_jwt(issuer.jwt(), timeout=1)
         assert bool(issuer.requests) == machine.is_trusting
 
 

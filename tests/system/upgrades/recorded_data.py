@@ -51,32 +51,32 @@ def describe_tree(fs: Client) -> list[dict[str, Any]]:
 def describe_configuration(fs: Client) -> dict[str, Any]:
     """Return everything else that the cluster stores, as JSON. Omits what changes as time passes."""
     models = {
-        "settings": [fs.cluster_settings()],
-        "history": fs.history("/history/file").versions,
-        "snapshots": fs.snapshot_list(),
-        "rules": fs.lifecycle("/history").rules,
-        "lock_configs": fs.object_lock_configs(),
-        "quotas": fs.quota_list(),
-        "shares": fs.shares(),
-        "tokens": fs.token_list(),
-        "bindings": fs.binding_list(),
+        "settings": [fs.admin.cluster.settings()],
+        "history": fs.history.list("/history/file").versions,
+        "snapshots": fs.snapshots.list(),
+        "rules": fs.admin.lifecycle.show("/history").rules,
+        "lock_configs": fs.admin.retention.show_all(),
+        "quotas": fs.admin.quotas.list(),
+        "shares": fs.shares.list(),
+        "tokens": fs.admin.tokens.list(),
+        "bindings": fs.admin.bindings.list(),
     }
     described = {name: [model.model_dump(mode="json") for model in each] for name, each in models.items()}
     for token in described["tokens"]:
         token["last_used_ms"] = None  # a node stores it with a delay
-    return {**described, "cors": fs.cluster_cors()}
+    return {**described, "cors": fs.admin.cluster.cors()}
 
 
 def describe_format_6(fs: Client) -> dict[str, Any]:
     """Return what format 6 added, as JSON."""
     models = {
-        "buckets": [fs.bucket("versioned")],
-        "versions": fs.history("/versioned/file").versions,
-        "markers": fs.history("/versioned/deleted").removals,
-        "history_policies": fs.history_policies(),
-        "policies": fs.policy_list(),
-        "users": fs.user_list(),
-        "service_accounts": fs.service_account_list("user"),
+        "buckets": [fs.buckets.show("versioned")],
+        "versions": fs.history.list("/versioned/file").versions,
+        "markers": fs.history.list("/versioned/deleted").removals,
+        "history_policies": fs.admin.history_policies.list(),
+        "policies": fs.admin.policies.list(),
+        "users": fs.admin.users.list(),
+        "service_accounts": fs.admin.service_accounts.list("user"),
     }
     described = {name: [model.model_dump(mode="json") for model in each] for name, each in models.items()}
-    return {**described, "bucket_policy": fs.bucket_policy("versioned")}
+    return {**described, "bucket_policy": fs.buckets.show_policy("versioned")}

@@ -26,18 +26,20 @@ def test_standby_loses_a_binding_that_cannot_be_copied(tmp_path: Path, old_part:
             standby.start(name, wait=False, program=old.program if old_part == "standby" else raftfs_command())
         standby.wait_ready()
         with LocalCluster(nodes=1) as source, source.client() as first, standby.client() as second:
-            wait_until("the source's format", lambda: first.cluster_status().format == FORMAT_VERSION)
-            wait_until("the standby's format", lambda: (second.cluster_status().format or 0) >= 5)
+            wait_until("the source's format", lambda: first.admin.cluster.status().format == FORMAT_VERSION)
+            wait_until("the standby's format", lambda: (second.admin.cluster.status().format or 0) >= 5)
 
             def replicate() -> list[str]:
                 words = ["follow", "--from", source.url, "--to", standby.url, "--with", "bindings", "--once"]
                 subprocess.run([*replicator, *words], timeout=120, check=False)
-                return [binding.name for binding in second.binding_list()]
+                return [binding.name for binding in second.admin.bindings.list()]
 
-            first.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
-            first.binding_set("release", "github", "repository_id", "1", ["writer:/releases"])
+            first.admin.bindings.create("staff", "company", "groups", "staff", ["writer:/team"])
+            first.admin.bindings.create("release", "github", "repository_id", "1", ["writer:/releases"])
             assert replicate() == ["release", "staff"]
-            first.binding_set("release", "github", "repository_id", "1", ["writer:/releases"], conditions=["ref^=v"])
+            first.admin.bindings.create(
+                "release", "github", "repository_id", "1", ["writer:/releases"], conditions=["ref^=v"]
+            )
             assert replicate() == ["staff"]
     finally:
         standby.down()

@@ -31,7 +31,7 @@ async def test_restore_and_ls_work_and_a_pruned_file_changes_nothing(tmp_path: P
             cluster.start(name, wait=False, program=old.program)
         cluster.wait_ready()
         async with AsyncClient(cluster.url) as fs:
-            while (await fs.cluster_status()).format != 5:  # noqa: ASYNC110
+            while (await fs.admin.cluster.status()).format != 5:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
             for name in ("a", "b"):
                 await fs.write(f"/d/{name}", b"old", parents=True)
@@ -39,7 +39,7 @@ async def test_restore_and_ls_work_and_a_pruned_file_changes_nothing(tmp_path: P
             for name in ("a", "added"):
                 await fs.write(f"/d/{name}", b"new")
             assert ls(revision).stdout.split() == ["a", "b"]
-            done = await fs.restore("/d", revision=revision)
+            done = await fs.snapshots.restore("/d", revision=revision)
             assert (done.restored, done.removed, done.failed) == (["/d/a"], ["/d/added"], {})
             assert await fs.read("/d/a") == b"old"
 
@@ -52,7 +52,7 @@ async def test_restore_and_ls_work_and_a_pruned_file_changes_nothing(tmp_path: P
             assert listed.returncode == 3
             assert "skip_pruned" not in listed.stderr
             with pytest.raises(errors.Pruned, match="Nothing was changed"):
-                await fs.restore("/d", revision=revision)
+                await fs.snapshots.restore("/d", revision=revision)
             assert await fs.read("/d/a") == b"newer"
     finally:
         cluster.down()

@@ -26,12 +26,13 @@ from raftfs.copying.replication import follow
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
-from tests.backup.builders import read_local_files
-from tests.portable.conftest import Clusters, clusters
+from tests.copying.backup.builders import read_local_files
+from tests.copying.portable.conftest import Clusters, clusters
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.releases import RELEASES, extract_release
-from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.support.small_disks import DISK_BYTES, small_disk
+from tests.support.stages import quick_first
 from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_traffic
 
 __all__ = ["clusters"]
@@ -43,7 +44,7 @@ SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s":
 
 async def delete_bucket_policy(fs) -> None:
     async with GatewayClient.from_options(fs.options) as store:
-        await store.set_bucket_policy("bucket", None)
+        await store.buckets.set_policy("bucket", None)
 
 
 async def copy_through_old_frontend(url: str, folder: Path) -> None:
@@ -62,14 +63,14 @@ async def copy_through_old_frontend(url: str, folder: Path) -> None:
 
 def check_old_nodes(fs, format: int) -> None:
     with pytest.raises(UpgradeUnfinished):  # a secret that looks generated would pass the checks of an older format
-        fs.token_create("chosen", s3=True, token="a1" * 20)
-    for place in (fs.cluster_placement, fs.cluster_place) if format == 4 else ():
+        fs.admin.tokens.create("chosen", s3=True, token="a1" * 20)
+    for place in (fs.admin.cluster.placement, fs.admin.cluster.place) if format == 4 else ():
         with pytest.raises(UpgradeUnfinished):
             place(copies=2, witness="n3")
 
 
 def check_old_frontend(fs, format: int, folder: Path) -> None:
-    for report in (fs.object_lock_configs, fs.lifecycle_list):
+    for report in (fs.admin.retention.show_all, fs.admin.lifecycle.list):
         with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
             report()
     with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
@@ -79,14 +80,14 @@ def check_old_frontend(fs, format: int, folder: Path) -> None:
 
 
 def check_placement(fs, large: bytes, grown: bytes) -> None:
-    assert fs.cluster_place(copies=2).copies == 0  # so far, the upgrade has not changed the placement
-    fs.cluster_wait(timeout=60)
+    assert fs.admin.cluster.place(copies=2).copies == 0  # so far, the upgrade has not changed the placement
+    fs.admin.cluster.wait(timeout=60)
     assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
-    assert fs.cluster_status().slots_short == 0
+    assert fs.admin.cluster.status().slots_short == 0
 
 
 def check_forgetting(fs, newest: int) -> None:
-    assert fs.forget("/small", newest).versions == [newest]
+    assert fs.history.delete("/small", newest).versions == [newest]
     assert fs.read("/small") == b"old"
     fs.write("/small", b"new", metadata={"by": "the first release"})
     written = fs.stat("/small")
@@ -99,7 +100,7 @@ def check_patches(fs, large: bytes, grown: bytes) -> None:
         assert fs.read(path) == data[:5] + b"new" + data[8:]
 
 
-@pytest.mark.parametrize("format", FORMATS)
+@pytest.mark.parametrize("format", quick_first(1, reversed(RELEASES)))  # see also test_recorded_data.py
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")
     cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **NO_ELECTIONS)
@@ -116,7 +117,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 fs.append("/grown", grown[start : start + 9_000])
             fs.copy("/d", "/copied")
             fs.remove("/d/large")
-            token = fs.token_create("reader", ["reader:/"])
+            token = fs.admin.tokens.create("reader", ["reader:/"])
             first_attempt = commit_with_fixed_key(cluster)
 
             def check() -> None:
@@ -127,18 +128,18 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 assert fs.stat("/small").metadata == {"by": "the first release"}
                 listed = [entry.path for entry in fs.list("/", recursive=True) if BUCKET not in entry.path]
                 assert listed == ["/copied", "/copied/large", "/d", "/grown", "/small"]
-                assert [one.name for one in fs.token_list() if one.name != KEY_NAME] == ["reader"]
+                assert [one.name for one in fs.admin.tokens.list() if one.name != KEY_NAME] == ["reader"]
 
             assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
             check()
-            assert (fs.object_lock_configs(), fs.lifecycle_list()) == ([], [])
+            assert (fs.admin.retention.show_all(), fs.admin.lifecycle.list()) == ([], [])
             asyncio.run(delete_bucket_policy(fs))
-            bookmark = fs.bookmark()
+            bookmark = fs.history.bookmark()
             assert (bookmark.timeline is None) == (format < 5)
             traffic = upgrade.enter_context(versioned_traffic(cluster, fs, old)) if format >= 5 else None
             for name in (*cluster.nodes, "frontend"):
                 if name == "frontend":  # the nodes may use features that the old frontend cannot report
-                    wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
+                    wait_until("the switch", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
                 if traffic is not None:
                     traffic.write_through_both()
                 elif name in cluster.nodes:
@@ -150,15 +151,15 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 check()
                 if name == "n2" and format < Since.FORGETTING:
                     with pytest.raises((UpgradeUnfinished, NoSuchRoute)):  # from a new leader, or an old one
-                        fs.forget("/small", before)
+                        fs.history.delete("/small", before)
             wait_until(
                 "the switch",
                 lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION},
             )
             upgrade.close()  # checks every version ID
-            assert fs.bookmark(bookmark).timeline is not None
+            assert fs.history.bookmark(bookmark).timeline is not None
             check_forgetting(fs, before)
-            fs.undelete("/d/large")
+            fs.trash.restore("/d/large")
             assert fs.read("/d/large") == large
             check_token(cluster, token)
             wait_caught_up(cluster)
@@ -231,7 +232,7 @@ async def test_backup_of_an_older_release_restores_and_its_prune_spares_newer_ba
     await client.write("/docs/plan", first, parents=True)
     done = await run_old("create", directory, "--endpoint", client.options.endpoints[0])
     assert done.returncode == 0, done.stderr
-    await client.set_bucket("docs", versioning="Enabled")
+    await client.buckets.set("docs", versioning="Enabled")
     for data in (second, b"third"):
         await client.write("/docs/plan", data)
     assert (await backup.create(client, directory)).new_bytes == len(second) + len(b"third")
@@ -282,7 +283,7 @@ def test_full_cluster_of_the_first_release_gains_capacity_after_the_upgrade(tmp_
             "the switch", lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION}
         )
         before = fill()
-        fs.cluster_place(copies=2)
+        fs.admin.cluster.place(copies=2)
 
         def has_grown() -> bool:
             time.sleep(2)  # a rejected write may leave a chunk behind for the grace period

@@ -10,10 +10,10 @@ import urllib3
 from raftfs import errors
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing import LocalCluster
-from tests.s3.operations.test_objects import error_code
 from tests.support.clusters import wait_until
 from tests.support.releases import extract_release
-from tests.system.upgrades.test_slices_across_releases import s3_client
+from tests.support.s3_errors import error_code
+from tests.system.upgrades.gateway_clients import s3_client
 
 
 @pytest.mark.deep
@@ -30,7 +30,7 @@ def test_acls_keep_their_meaning_during_an_upgrade(tmp_path: Path) -> None:
             cluster.start(name, wait=False, program=old.program)
         cluster.up()  # starts this release's gateway
         with cluster.client() as fs:
-            wait_until("the format of the old release", lambda: fs.cluster_status().format == 5)
+            wait_until("the format of the old release", lambda: fs.admin.cluster.status().format == 5)
             s3 = s3_client(cluster)
             s3.create_bucket(Bucket="media")
             for key in ("kept", "withdrawn", "overwritten"):
@@ -44,7 +44,7 @@ def test_acls_keep_their_meaning_during_an_upgrade(tmp_path: Path) -> None:
                 lambda: fs.write("/media/new", b"x", public=True),
                 lambda: fs.compose("/media/new", [b"x"], public=True),
                 lambda: fs.copy("/media/kept", "/media/new", public=True),
-                lambda: fs.set_public("/media/kept"),
+                lambda: fs.shares.set_public("/media/kept"),
             ):
                 with pytest.raises((errors.InvalidRequest, errors.UpgradeUnfinished)):
                     publish()
@@ -52,7 +52,7 @@ def test_acls_keep_their_meaning_during_an_upgrade(tmp_path: Path) -> None:
 
             cluster.stop(node)  # the frontend stays old
             cluster.start(node)
-            wait_until("the switch of the format", lambda: fs.cluster_status().format == FORMAT_VERSION)
+            wait_until("the switch of the format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
             s3.put_object(Bucket="media", Key="new", ACL="public-read")
             s3.put_object_acl(Bucket="media", Key="withdrawn", ACL="private")
             assert fs.stat("/media/new").public
@@ -63,7 +63,7 @@ def test_acls_keep_their_meaning_during_an_upgrade(tmp_path: Path) -> None:
             assert is_public("new")
             private = {"Bucket": "media", "Key": "new", "ACL": "private"}
             assert error_code(s3.put_object_acl, **private) == "AccessControlListNotSupported"
-            fs.cluster_configure({"ignore_public_acls": 1})
+            fs.admin.cluster.set_settings({"ignore_public_acls": 1})
             assert [is_public("kept"), is_public("new")] == [False, False]
     finally:
         cluster.down()

@@ -19,7 +19,7 @@ from raftfs.copying import backup
 from raftfs.errors import Forbidden, ObjectLocked
 from raftfs.server.offline import fsck
 from raftfs.testing import LocalCluster
-from tests.portable.conftest import ROOT_TOKEN, Clusters, clusters
+from tests.copying.portable.conftest import ROOT_TOKEN, Clusters, clusters
 from tests.support.issuer import Issuer
 from tests.support.releases import released_formats
 from tests.system.upgrades.recorded_data import (
@@ -66,10 +66,10 @@ def without_new_fields(found: Any, recorded: Any) -> Any:
 
 
 def check_history(fs: Client) -> None:
-    (snapshot,) = fs.snapshot_list()
+    (snapshot,) = fs.snapshots.list()
     assert fs.read("/history/draft", revision=snapshot.revision) == b"first"
     assert fs.read("/history/file", revision=fs.stat("/history/file").revision - 1) == b"second"
-    fs.undelete("/history/deleted")
+    fs.trash.restore("/history/deleted")
     assert fs.read("/history/deleted") == pattern("deleted", 40_000)
 
 
@@ -77,7 +77,7 @@ def check_locks_apply(fs: Client) -> None:
     for name in ("default", "compliance", "held"):
         path = f"/locked/{name}"
         with pytest.raises(ObjectLocked):
-            fs.forget(path, fs.stat(path).revision, bypass_governance=name != "default")
+            fs.history.delete(path, fs.stat(path).revision, bypass_governance=name != "default")
 
 
 def expected_contents(facts: dict[str, Any]) -> dict[str, bytes]:
@@ -94,12 +94,12 @@ def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Call
     found = describe_format_6(fs)
     assert len(recorded["versions"]) == 4
     for old, data in zip(recorded["versions"], VERSIONS, strict=True):
-        version = fs.find_version("/versioned/file", old["version_id"])
+        version = fs.history.show("/versioned/file", old["version_id"])
         assert version.metadata.items() >= old["metadata"].items()  # a restore adds the former ETag
         assert fs.read("/versioned/file", revision=version.at) == data
     assert [one["version_id"] for one in found["markers"]] == [one["version_id"] for one in recorded["markers"]]
     assert fs.stat("/versioned/public").public
-    assert fs.bucket("versioned").tags == {"team": "a"}
+    assert fs.buckets.show("versioned").tags == {"team": "a"}
     expected = {name: recorded[name] for name in ("policies", "users", "service_accounts", "bucket_policy")}
     assert without_new_fields(found, expected) == expected
     for name, secret in (("user", USER_SECRET), ("account", ACCOUNT_SECRET)):
@@ -117,7 +117,7 @@ def check_denial(fs: Client, connect: Callable[..., Client]) -> None:
         assert user.read("/files/inline") == b"inline"
         with pytest.raises(Forbidden):
             user.write(own_file, b"denied", parents=True)
-        fs.user_set(DENIED_USER, policies=["own-directory"])
+        fs.admin.users.set(DENIED_USER, policies=["own-directory"])
         user.write(own_file, b"allowed", parents=True)
 
 
@@ -129,7 +129,7 @@ def run_moved_node(cluster: LocalCluster) -> Iterator[Callable[..., Client]]:
     try:
         cluster.start("n1")
         with connect() as fs:
-            fs.cluster_move("n1", cluster.peer("n1"), url)
+            fs.admin.cluster.move("n1", cluster.peer("n1"), url)
         yield connect
     finally:
         cluster.down()
@@ -151,12 +151,12 @@ def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Pa
                 check_versions_and_users(fs, facts["format_6"], connect)
             check_history(fs)
             check_locks_apply(fs)
-            assert fs.token_s3_secret("reader") == facts["token"]
+            assert fs.admin.tokens.s3_secret("reader") == facts["token"]
             with connect(token=s3_token(facts["token"])) as reader:
                 assert reader.read("/files/inline") == b"inline"
                 with pytest.raises(Forbidden):
                     reader.read("/history/file")
-            with connect(token=fs.sign_in_with_jwt(issuer.jwt()).secret) as person:
+            with connect(token=fs.auth.login_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", b"the binding still grants this")
         assert fsck.examine(cluster.data_dir("n1"), chunks=True).findings == []
 
@@ -173,7 +173,7 @@ def check_restored(url: str, facts: dict[str, Any]) -> None:
             ):  # their metadata has the revision of a toggle
                 del expected["metadata"], expected["modified_ms"]
             assert without_new_fields(found, expected) == expected
-        assert [one.paused for one in fs.lifecycle_list()] == [True]
+        assert [one.paused for one in fs.admin.lifecycle.list()] == [True]
         expected = {
             "rules": configuration["rules"],
             "lock_configs": configuration["lock_configs"],

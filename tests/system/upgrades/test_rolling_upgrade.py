@@ -268,7 +268,7 @@ def _transfer_leadership(cluster: LocalCluster, target: str) -> None:
 
         def try_transfer() -> bool:
             try:
-                client.cluster_transfer(target)
+                client.admin.cluster.transfer(target)
             except (Unavailable, UnknownOutcome):
                 return False
             return True

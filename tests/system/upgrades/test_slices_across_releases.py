@@ -6,17 +6,15 @@ import random
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from raftfs import Client, Progress, Slice, errors, limits
 from raftfs.testing import LocalCluster
 from tests.support.next_release import Release
 from tests.support.releases import extract_release
+from tests.system.upgrades.gateway_clients import s3_client
 
 OLD = random.Random(1).randbytes(limits.CHUNK_BYTES) * (limits.CLIENT_COMPARED_BYTES_MIN // limits.CHUNK_BYTES)
 NEW = OLD[::-1]
@@ -37,18 +35,6 @@ def replace_by_rename(fs: Client, path: str, old: bytes, new: bytes) -> None:
     fs.write(path, old, parents=True)
     fs.write(f"{path}.tmp", new)
     fs.rename(f"{path}.tmp", path, replace=True)
-
-
-def s3_client(cluster: LocalCluster) -> Any:
-    variables = cluster.s3_environment
-    return boto3.client(
-        "s3",
-        endpoint_url=variables["AWS_ENDPOINT_URL"],
-        region_name="us-east-1",
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=Config(retries={"max_attempts": 0}),
-    )
 
 
 def test_old_client_and_gateway_never_store_the_replaced_file(
@@ -94,7 +80,7 @@ def test_new_client_checks_versions_itself_for_an_old_server(old: Release, tmp_p
             assert fs.read("/copy") == b"new"
 
             replace_by_rename(fs, "/image", OLD, NEW)
-            fs.cluster_wait(timeout=60)  # a delta upload needs a leader that has checked its chunks
+            fs.admin.cluster.wait(timeout=60)  # a delta upload needs a leader that has checked its chunks
             (tmp_path / "image").write_bytes(NEW + b"changed")
             reports: list[Progress] = []
             fs.put(tmp_path / "image", "/image", progress=reports.append)

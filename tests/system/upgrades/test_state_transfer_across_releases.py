@@ -24,7 +24,7 @@ def restart_behind_the_log(cluster: LocalCluster, node: str, program: Sequence[s
         for path, data in files.items():
             fs.write(path, data)
         cluster.start(node, program=program)
-        fs.cluster_wait(timeout=60)
+        fs.admin.cluster.wait(timeout=60)
     with cluster.client(cluster.node_urls[node]) as fs:
         assert {path: fs.read(path, consistency="stale") for path in files} == files
     return cluster.log_path(node).read_text()[logged:]
@@ -45,7 +45,7 @@ def test_state_snapshots_work_in_both_directions(tmp_path: Path) -> None:
         assert "page checksums" not in logged
 
         with cluster.client(cluster.node_urls[leader]) as fs:
-            fs.cluster_transfer(upgraded)
+            fs.admin.cluster.transfer(upgraded)
         assert "installing the snapshot" in restart_behind_the_log(cluster, leader, old.program)
         assert f"creating a state snapshot for {leader}" in cluster.log_path(upgraded).read_text()
     finally:

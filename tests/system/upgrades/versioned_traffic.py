@@ -114,7 +114,7 @@ class VersionedTraffic:
 
     def check_bucket(self, fs: Client) -> None:
         """The upgrade has not converted the bucket, and the old gateway can still configure it."""
-        assert (fs.history_policy(f"/{BUCKET}").policy is None) == self._switches_format
+        assert (fs.admin.history_policies.show(f"/{BUCKET}").policy is None) == self._switches_format
         for gateway in self._gateways.values():
             assert gateway.get_bucket_versioning(Bucket=BUCKET)["Status"] == "Enabled"
         self._gateways["old"].put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
@@ -124,8 +124,8 @@ class VersionedTraffic:
 @contextmanager
 def versioned_traffic(cluster: LocalCluster, fs: Client, old: Release) -> Iterator[VersionedTraffic]:
     """Write during the block, in which the cluster is upgraded. Afterwards, check all version IDs and the bucket."""
-    fs.cluster_configure({"history_versions": 10_000})
-    secret = fs.token_create(KEY_NAME, ["admin:/"], s3=True)
+    fs.admin.cluster.set_settings({"history_versions": 10_000})
+    secret = fs.admin.tokens.create(KEY_NAME, ["admin:/"], s3=True)
     port = free_block()
     with ExitStack() as stack:
         gateways = {
@@ -134,7 +134,7 @@ def versioned_traffic(cluster: LocalCluster, fs: Client, old: Release) -> Iterat
         }
         for gateway in gateways.values():
             _wait_ready(gateway.meta.endpoint_url)
-        traffic = VersionedTraffic(gateways, fs.cluster_status().format)
+        traffic = VersionedTraffic(gateways, fs.admin.cluster.status().format)
         traffic.create_bucket()
         traffic.write_through_both()
         listed_before = traffic.listed_ids()

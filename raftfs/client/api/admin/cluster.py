@@ -14,6 +14,7 @@ from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
 from raftfs.client.http.encoding import named_target
 from raftfs.client.http.request import Request, json_request
+from raftfs.common.backoff import Backoff
 from raftfs.common.wording import plural
 from raftfs.errors import DeadlineExceeded, InvalidRequest, Unavailable, UpgradeUnfinished, names_argument
 from raftfs.models import (
@@ -135,7 +136,7 @@ class Cluster(Namespace[C]):
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._client.options.deadline_s if timeout is None else timeout)
         target_index, reasons = None, ["no node responds"]
-        backoff_s = limits.SETTLED_FIRST_POLL_S
+        backoff = Backoff(limits.SETTLED_FIRST_POLL_S, limits.SETTLED_POLL_S)
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.status(timeout=left_s)
@@ -152,8 +153,7 @@ class Cluster(Namespace[C]):
                     return status
             if on_wait is not None:
                 on_wait("; ".join(reasons))
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, limits.SETTLED_POLL_S)
+            await backoff.sleep()
         raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(reasons)}")
 
     @call(was="cluster_wait_erased")

@@ -56,7 +56,7 @@ class ReadHolds:
 
     def start_renewing(self) -> None:
         if not self._is_renewing:
-            self._task = self._transport.start_background_task(self._renew_while_open())
+            self._task = self._transport.channel.start_background_task(self._renew_while_open())
 
     async def _renew_while_open(self) -> None:
         with suppress(RuntimeError):  # the client is closed

@@ -27,7 +27,7 @@ from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.client.threads import open_in_thread, run_in_thread, to_thread
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.compatibility.earlier_methods import earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name
 from raftfs.errors import AlreadyExists, Forbidden, PreconditionFailed, RaftfsError, StorageFull, Unauthorized
 from raftfs.models import Consistency, Entry
 
@@ -260,3 +260,7 @@ class FileTransferMixin(StoreCalls):
                         await transfer.for_each(groups, save, concurrency)
         await transfer.for_each([path for path in sizes if path in remaining], fetch, concurrency)
         await run_in_thread(durability.flush_names, map(place, sizes))
+
+    if MYPY:
+        send_files = _send_files
+        fetch_files = _fetch_files

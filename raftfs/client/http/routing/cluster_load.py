@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from raftfs.common.net.overload import AdaptiveTimeout
-from raftfs.errors import DeadlineExceeded, Overloaded, RaftfsError, UnknownOutcome
+from raftfs.errors import DeadlineExceeded, Overloaded, RaftfsError, TooManyRequests, UnknownOutcome
 from raftfs.limits import LATE_TIMES
 
 
@@ -34,8 +34,9 @@ class ClusterLoad:
         return timeout_s + LATE_TIMES * self._latency.recent_delay_s()
 
     def is_only_busy(self, member_url: str, error: RaftfsError, sent_s: float) -> bool:
-        """Return True if a member has shed a request, or has served another one while this one timed out."""
-        if isinstance(error, Overloaded):
+        """Return True if a member has shed a request, or has served another one while this one timed out. One
+        caller's rate limit counts too, because it must not cost the channel's other callers their route."""
+        if isinstance(error, Overloaded | TooManyRequests):
             return True
         last_url, last_s = self._last_response
         return is_timeout(error) and last_url == member_url and last_s > sent_s

@@ -23,8 +23,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.routing.member_ranking import MemberRanking
 from raftfs.client.options import Options
-from raftfs.common.net.addresses import in_the_clear
-from raftfs.common.outgoing.node_backoff import Backoff
+from raftfs.common.backoff import Backoff
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress
@@ -213,8 +212,6 @@ class DirectRouter:
         secure = any(endpoint.startswith("https://") for endpoint in self._options.endpoints)
         if secure and not member.url.startswith("https://"):
             return False
-        if self._options.token is not None and in_the_clear(member.url):
-            return False
         reported = await self._query_leader(member.url.rstrip("/"))
         if reported is None or (reported.cluster_id, reported.node) != (status.cluster_id, member.id):
             return False
@@ -234,7 +231,7 @@ def can_route_directly(request: Request) -> bool:
         return is_direct and (request.body is None or isinstance(request.body, SeekableBody))
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
     is_key_listing = request.query.get("order") == "keys"  # other listings may scan far more entries than they return
-    return is_entry or is_key_listing or request.target.startswith(_DIRECT_READS)
+    return is_entry or is_key_listing or request.is_key_lookup or request.target.startswith(_DIRECT_READS)
 
 
 def _is_large_transfer(request: Request) -> bool:

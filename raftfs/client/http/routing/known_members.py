@@ -146,6 +146,6 @@ _shared = WeakValueDictionary[tuple[object, ...], KnownMembers]()
 
 
 def shared_known_members(options: Options) -> KnownMembers:
-    """Return the instance of all open clients with these endpoints and certificates. A gateway creates a client for
-    each caller, possibly long after its endpoints have gone."""
+    """Return the instance of all open clients with these endpoints and certificates. A program may create a client
+    for each task, possibly long after its endpoints have gone."""
     return _shared.setdefault((options.endpoints, options.ca, options.cert), KnownMembers(options.endpoints))

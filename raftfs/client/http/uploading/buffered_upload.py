@@ -98,9 +98,9 @@ class BufferedUpload:
         lease: encoding.FencingLease | None = None,
         timeout: float | None = None,
     ) -> None:
-        transport.get_session()  # a closed client fails here, and a new event loop gets its own pool
+        transport.open()  # a closed client fails here, and a new event loop gets its own pool
         self._transport = transport
-        self._pool = transport.write_buffers
+        self._pool = transport.channel.write_buffers
         self._loop = asyncio.get_running_loop()
         self._query = {"path": path} | encoding.ack_query_params(ack)
         self._sha256 = hashlib.sha256() if checksum else None  # of the sent bytes
@@ -207,7 +207,7 @@ class BufferedUpload:
         if self._sha256 is not None:
             self._sha256.update(data)
         part = _Part(self._name, start, data)
-        self._sending = self._transport.start_background_task(self._stage({}, part))
+        self._sending = self._transport.channel.start_background_task(self._stage({}, part))
         self._sending.add_done_callback(lambda task: self._end_part(task, part))
 
     def _end_part(self, task: asyncio.Task[None], part: _Part) -> None:

@@ -44,7 +44,7 @@ class Renewer:
     def start(self) -> None:
         if self._task is None:
             renewing = _renew_while_needed(self._transport, self.owner, weakref.ref(self))
-            self._task = self._transport.start_background_task(renewing)
+            self._task = self._transport.channel.start_background_task(renewing)
 
     def stop(self) -> None:
         if self._task is not None:
@@ -132,7 +132,7 @@ def discard_uploads(transport: Transport, names: Sequence[str], timeout_s: float
         senders = min(len(names), limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
         await asyncio.gather(*(delete(remaining) for _ in range(senders)))
 
-    return transport.start_cleanup(delete_all())
+    return transport.channel.start_cleanup(delete_all())
 
 
 async def delete_upload(transport: Transport, name: str, timeout_s: float | None = None) -> None:

@@ -1,8 +1,4 @@
-"""Uploads that a gateway relays from its client directly to the leader.
-
-The client sends its bytes only once, but a new leader needs those that had not become durable. The stream is therefore
-sent in parts, one request each, and the current part is retained: in memory, or on disk if the client is slow.
-"""
+"""Uploads that a gateway relays from its client directly to the leader, in parts (see ``upload_spool``)."""
 
 from __future__ import annotations
 
@@ -20,29 +16,23 @@ from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import send_staging_request
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool, next_piece
+from raftfs.common.outgoing.upload_spool import UploadSpool, fast_part_bytes
 from raftfs.common.workers import Gauge
-from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.limits import (
-    BUFFERED_BODY_BYTES_MAX,
-    CHUNK_BYTES,
-    PART_BYTES_MIN,
-    RELAYED_PARTS_BYTES_MAX,
-    SLOW_CLIENT_BLOCK_BYTES,
-    WRITE_SLICE_BYTES,
-)
+from raftfs.errors import InvalidRequest
+from raftfs.limits import BUFFERED_BODY_BYTES_MAX, PART_BYTES_MIN, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
 
 _part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, gauge=Gauge.RELAYED_PART_BYTES)
 
 
 class RelayedBody(SeekableBody):
     """A stream of ``total_bytes`` that can be reread within its current part. ``size`` is the offset at which that part
-    ends. The stream is read only on demand, so backpressure reaches its sender."""
+    ends."""
 
     def __init__(self, source: AsyncIterator[bytes], total_bytes: int) -> None:
         self._read_piece = partial(next_piece, source)
         self._total_bytes = total_bytes
-        self._start = self.size = 0  # of the current part
-        self._spool = Spool(is_long=True)
+        self.size = 0
+        self._spool = UploadSpool()
         self._memory = Reservation(_part_memory)
         self._reading: asyncio.Future[bytes] | None = None
 
@@ -52,43 +42,31 @@ class RelayedBody(SeekableBody):
     async def start_next_part(self) -> None:
         """Discard the current part, which must be durable, and wait for memory for the next one."""
         spool = self._spool
-        self._start = self.size
-        spool.discard_before(self._start)
+        spool.mark_durable(self.size)
         self._memory.release()
-        if not self._start:
+        if not self.size:
             await spool.receive_sample(self._read_piece, self._total_bytes)
-        left_bytes = self._total_bytes - self._start
-        share_bytes = _part_memory.free_bytes // 2 // CHUNK_BYTES * CHUNK_BYTES
-        part_bytes = min(left_bytes, max(share_bytes, PART_BYTES_MIN))
+        left_bytes = self._total_bytes - self.size
+        part_bytes = min(left_bytes, fast_part_bytes(_part_memory.free_bytes))
         if not spool.pace.is_slow and await self._memory.try_acquire(part_bytes):
             spool.stop_spilling()
             spool.on_spilled = self._memory.release
         else:
             part_bytes = min(left_bytes, PART_BYTES_MIN)
             spool.spill()
-        self.size = self._start + part_bytes
+        self.size += part_bytes
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
-        spool = self._spool
-        while start < self.size:
-            if not max(self._start, spool.start) <= start <= spool.end:
-                raise Unavailable("the upload was interrupted, and its first bytes are lost", outcome="not_applied")
-            if spool.is_stuck:  # rather than failing now, the upload fails only if the leader changes
-                spool.discard_before(start)
-            if start < spool.end:
-                piece = await spool.read(start, start + WRITE_SLICE_BYTES)
-            elif not (piece := await self._receive()):
-                raise self._length_error()
-            elif spool.end != start + len(piece):  # an earlier attempt has received this piece
-                continue
-            piece = piece[: self.size - start]
-            start += len(piece)
+        stop = self.size
+        async for piece in self._spool.iter_part(start, stop, self._read_shielded):
             yield piece
+        if self._spool.end < stop:
+            raise self._length_error()
 
     async def finish(self) -> None:
         """Read the stream to its end after the last part, because it may report a wrong checksum only then."""
         while self._spool.end == self._total_bytes:
-            if not await self._receive():
+            if not await self._spool.receive(self._read_shielded):
                 return
         raise self._length_error()
 
@@ -98,13 +76,11 @@ class RelayedBody(SeekableBody):
         if self._reading is not None and not self._reading.cancel() and not self._reading.cancelled():
             self._reading.exception()  # marks it as retrieved
 
-    async def _receive(self) -> bytes:
-        """Wait until the stream's next piece is in the spool, and return it; it is empty at the end. The read runs in
-        its own task, because cancelling it together with an attempt would end the stream."""
-        reading = self._reading = self._reading or asyncio.create_task(self._spool.receive(self._read_piece))
-        piece = await asyncio.shield(reading)
-        if self._reading is reading:  # otherwise another attempt has taken the piece
-            self._reading = None
+    async def _read_shielded(self) -> bytes:
+        """Read in a task of its own, because cancelling the read together with an attempt would end the stream."""
+        self._reading = self._reading or asyncio.create_task(self._read_piece())
+        piece = await asyncio.shield(self._reading)
+        self._reading = None
         return piece
 
     def _length_error(self) -> InvalidRequest:

@@ -63,7 +63,7 @@ class SimProcess:
         self._thread_idle_at: dict[Any, list[float]] = {}  # by executor: when each thread finishes its jobs
         self.jobs: dict[int, SimulatedThreadJob] = {}
         self._job_number = 0
-        self.context = contextvars.copy_context()
+        self.context = contextvars.Context()
         self.context.run(_current_process.set, self)
         self.context.run(PROCESS_CONTEXT.set, self.context)
 
@@ -84,7 +84,7 @@ class SimProcess:
         self._clock_origin, self.clock_rate = (self.loop.now_s, self.clock()), rate
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        return self.loop.create_task(work, context=self.context)
+        return self.loop.create_task(work, context=self.context.copy())
 
     @property
     def paused(self) -> bool:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from raftfs.common.backoff import Backoff
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.fault_injection.checkers.invariants import Violation
@@ -398,18 +399,17 @@ class SimTransport:
                 self.peers[name] = KnownPeer(record.uuid, self.process.spawn(self._keep_peer_connected(name)))
 
     async def _keep_peer_connected(self, peer: str) -> None:
-        delay_s, longest_s = _REDIAL_BACKOFF_S
+        backoff = Backoff(*_REDIAL_BACKOFF_S)
         while True:
             await asyncio.sleep(self._network.latency_s(self.name, peer) * 3)
             if peer not in self.outgoing and self._network.try_connect(self, peer):
-                delay_s = _REDIAL_BACKOFF_S[0]
+                backoff.reset()
                 self.on.connected(peer)
             while peer in self.outgoing:
                 await self.outgoing[peer].source_closed.wait()
             if self.rejections.get(peer) is not None:
-                delay_s = _REJECTED_REDIAL_S
-            await asyncio.sleep(delay_s * (0.5 + self._rng.random()))
-            delay_s = min(2 * delay_s, longest_s)
+                backoff.delay_s = _REJECTED_REDIAL_S
+            await asyncio.sleep(backoff.advance() * (0.5 + self._rng.random()))
 
     def send(self, peer: str, message: m.Message) -> None:
         wire = self.outgoing.get(peer)

@@ -45,6 +45,7 @@ from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents, 
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions
 from raftfs.server.data_directory import check_identity
+from raftfs.server.service.caller import TRUSTED_CLIENT, context_of
 from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.service import Service
@@ -534,7 +535,8 @@ class SimNode:
             response.set_exception(ConnectionRefusedError(f"{self.name} is down"))
             return response
         self._pending_calls[response] = self.machine.loop.now_s
-        task = self.process.spawn(work(self.service))
+        context = self.process.context.copy().run(context_of, TRUSTED_CLIENT)
+        task = self.machine.loop.create_task(work(self.service), context=context)
 
         def done(task: asyncio.Task[Any]) -> None:
             self._pending_calls.pop(response, None)

@@ -22,6 +22,7 @@ from typing import Final, NamedTuple, Self
 from raftfs import limits
 from raftfs.client import environment
 from raftfs.client.options import Options
+from raftfs.common.backoff import Backoff
 from raftfs.interfaces.csi.node.instance_lock import only_instance
 from raftfs.interfaces.csi.node.mount_table import detach
 from raftfs.interfaces.csi.node.staged_volume import StagedVolume
@@ -86,7 +87,7 @@ class Mounter:
 
     async def _supervise(self, volume: StagedVolume) -> None:
         """Keep a volume mounted for as long as it is staged, with exponential backoff if its mount keeps exiting."""
-        backoff_s = 0.0
+        backoff = Backoff(limits.CSI_REMOUNT_S_MIN, limits.CSI_REMOUNT_S_MAX, first_at_once=True)
         while self._is_wanted(volume):
             started_s = time.monotonic()
             try:
@@ -95,9 +96,8 @@ class Mounter:
             except Exception:  # one volume's failure must not end the others' mounts
                 log.exception("cannot mount %s", volume.id)
             if time.monotonic() - started_s > limits.CSI_REMOUNT_S_MAX:
-                backoff_s = 0.0
-            retry_s = time.monotonic() + backoff_s
-            backoff_s = min(max(2 * backoff_s, limits.CSI_REMOUNT_S_MIN), limits.CSI_REMOUNT_S_MAX)
+                backoff.reset()
+            retry_s = time.monotonic() + backoff.advance()
             while self._is_wanted(volume) and time.monotonic() < retry_s:  # noqa: ASYNC110
                 await asyncio.sleep(limits.CSI_POLL_S)
 

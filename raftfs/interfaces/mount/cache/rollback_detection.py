@@ -10,19 +10,16 @@ import asyncio
 import logging
 import sys
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from contextvars import ContextVar
-from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from raftfs import limits
 from raftfs.client.api import legacy
-from raftfs.client.http.multiplexed_transport import MultiplexedTransport
+from raftfs.client.http.channel import Channel, Profile
 from raftfs.client.http.request import Request
-from raftfs.client.http.retry import CallDeadline
-from raftfs.client.http.routing.endpoints import LEADER_REQUEST
-from raftfs.client.http.transport import Transport
+from raftfs.client.http.transport import Consumer, Transport
 from raftfs.common.http.header_names import REVISION
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.common.paths import StorePath
@@ -64,13 +61,33 @@ class RollbackGuardedClient(MountClient):
         self._verify_latency_s = 0.0
         self._verify_task: asyncio.Task[None] | None = None
 
-    @cached_property
-    def _transport(self) -> MultiplexedTransport:
-        return _GuardedMultiplexedTransport(self)  # a program is blocked on each request, so latency matters most
+    def _create_transport(self, profile: Profile) -> Transport:
+        return Transport(Channel(self.options, profile), self._caller_credentials, observer=self)
 
-    @cached_property
-    def _download_transport(self) -> Transport:
-        return _RollbackGuardedTransport(self)
+    async def observe_call(
+        self, request: Request, consume: Consumer[T], send: Callable[[Request, Consumer[T]], Awaitable[T]]
+    ) -> T:
+        revision = StoreRevision(0)
+
+        async def record_and_consume(response: NodeResponse) -> T:
+            nonlocal revision
+            if request.target.startswith(_FILE_ROUTES) and (text := response.headers.get(REVISION, "")).isdecimal():
+                revision = StoreRevision(int(text))
+                self.note_revision(revision)
+            return await consume(response)
+
+        if request.timeout_s is None and not request.is_renewal:
+            await self.verify_no_rollback()  # before an endpoint is chosen, since the check may find one down
+        result = await send(request, record_and_consume)
+        await self.learn_timeline(revision)
+        return result
+
+    async def before_attempt(self, request: Request, left_s: float) -> None:
+        """Check again, because a retry during an outage may reach another store."""
+        if request.is_renewal:  # it changes no file, and the check may wait for a connection or a frozen server
+            self.raise_if_diverged()
+        else:
+            await self.verify_no_rollback(left_s)
 
     async def close(self) -> None:
         if self._verify_task is not None:
@@ -182,41 +199,3 @@ class RollbackGuardedClient(MountClient):
                     yield position, events
         finally:
             self._is_watch_advancing = False
-
-
-class _RollbackGuardedTransport(Transport):
-    """Checks for a store rollback before each attempt, because a retry during an outage may reach another store."""
-
-    def __init__(self, store: RollbackGuardedClient) -> None:
-        super().__init__(store.options, store._keeper)
-        self._store = store
-
-    async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
-        revision = StoreRevision(0)
-
-        async def record_and_consume(response: NodeResponse) -> T:
-            nonlocal revision
-            if request.target.startswith(_FILE_ROUTES) and (text := response.headers.get(REVISION, "")).isdecimal():
-                revision = StoreRevision(int(text))
-                self._store.note_revision(revision)
-            return await consume(response)
-
-        if request.timeout_s is None and not request.is_renewal:
-            await self._store.verify_no_rollback()  # before an endpoint is chosen, since the check may find one down
-        result = await super().send(request, record_and_consume)
-        await self._store.learn_timeline(revision)
-        return result
-
-    async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
-        consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
-    ) -> T:  # fmt: skip
-        if request.is_renewal:  # it changes no file, and the check may wait for a connection or a frozen server
-            self._store.raise_if_diverged()
-        elif request is not LEADER_REQUEST:
-            await self._store.verify_no_rollback(deadline.left_s(asyncio.get_running_loop().time()))
-        return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
-
-
-class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MultiplexedTransport):
-    pass

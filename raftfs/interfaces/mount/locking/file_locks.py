@@ -25,6 +25,7 @@ from typing import Any, Final, NamedTuple
 
 from raftfs.client.api.leases import AsyncLease, HeldLease
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.interfaces.mount.cache.inodes import Inode
@@ -198,7 +199,8 @@ class FileLockManager:
         Raise FuseError: EAGAIN if another owner has a conflicting lock, ENOLCK if the file is fenced. A signal
         interrupts only the wait between two requests, because an interrupted request would have an unknown outcome.
         """
-        call, backoff_s = _parse_lock_call(request), _BACKOFF_S_MIN
+        call = _parse_lock_call(request)
+        backoff = Backoff(_BACKOFF_S_MIN, _BACKOFF_S_MAX)
         while True:
             releasing = [task for task, closed in self._release_tasks.items() if closed == _file_key(node)]
             try:
@@ -211,8 +213,7 @@ class FileLockManager:
                 elif not wait:
                     raise FuseError(errno.EAGAIN) from None
                 else:
-                    await asyncio.sleep(backoff_s)
-                    backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
+                    await backoff.sleep()
 
     async def _run_uncancellable(self, work: Coroutine[Any, Any, FileLockGrant | None]) -> FileLockGrant | None:
         """Run ``work`` to completion even if cancelled meanwhile. Raise CancelledError only if the work also failed."""

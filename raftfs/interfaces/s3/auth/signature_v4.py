@@ -84,7 +84,7 @@ class _SigningTime(NamedTuple):
         return cls(time, f"{time:{_TIME_FORMAT}}", f"{time:{_DATE_FORMAT}}")
 
 
-@lru_cache(256)
+@lru_cache(2048)
 def _keyed_hmac(key: bytes) -> hmac.HMAC:
     """Return an HMAC to copy. Setting one up takes longer than hashing a short text."""
     return hmac.new(key, digestmod="sha256")
@@ -96,7 +96,7 @@ def _sign(key: bytes, text: str) -> str:
     return mac.hexdigest()
 
 
-@lru_cache(256)
+@lru_cache(2048)
 def _derive_signing_key(secret: str, scope: str) -> bytes:
     key = f"AWS4{secret}".encode()
     for part in scope.split("/"):

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from raftfs.common import paths
 from raftfs.common.http import Request, header_names
 from raftfs.common.http.error_disclosure import Disclosure
-from raftfs.server.service.authorization import AccessControl, Caller
+from raftfs.server.service.authorization import AccessControl
+from raftfs.server.service.caller import Caller
 
 _PREFIX: Final = f"{header_names.ANONYMOUS_SCHEME} "
 

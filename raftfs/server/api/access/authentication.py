@@ -19,7 +19,8 @@ from raftfs.common.net.tokens import digest_of
 from raftfs.common.paths import ROOT
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
-from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
+from raftfs.server.service.authorization import AccessControl
+from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.public_shares import PublicRead, Scope
 from raftfs.server.state.commands import Author
 
@@ -48,7 +49,8 @@ class Authenticator:
         if need in (RequiredAccess.NOTHING, RequiredAccess.ANYONE, RequiredAccess.LINK):
             if need is not RequiredAccess.NOTHING:
                 self._identify_and_rate_limit_client(request)
-            return await handler(request)
+            with self._access.acting_as(Caller("an unauthenticated client", grants=())):
+                return await handler(request)
         caller = await self._authenticate(request)
         _record_for_audit(request, caller)
         request.is_probe = _is_public_access_probe(request, caller)

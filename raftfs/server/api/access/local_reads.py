@@ -17,7 +17,7 @@ from raftfs.server.api.access.s3_keys import as_key_caller
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import int_schema
 from raftfs.server.service import ReadOptions, Service
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, process_name
 from raftfs.server.state.commands import Grant
 
@@ -72,8 +72,7 @@ class LocalReadRoutes(RouteGroup):
         """Return the permissions of the valid keys. A request that counts against a rate limit must reach a node."""
         access = self.service.access
         auth = self.service.context.config.auth
-        gateway = current_caller()
-        if (auth is not None and auth.requests_per_s) or (gateway is not None and gateway.rate_limits()):
+        if (auth is not None and auth.requests_per_s) or current_caller().rate_limits():
             return {}
         grants = {}
         for key in keys:

@@ -16,7 +16,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, PERSON_SCHEMA
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import Reader
 from raftfs.server.state.access.tokens import find_token
@@ -127,8 +127,8 @@ class PeopleRoutes(RouteGroup):
 
 
 def _signed_in_person() -> Person:
-    caller = current_caller()
-    if caller is None or (token := caller.record) is None or token.person is None or not token.is_session:
+    token = current_caller().record
+    if token is None or token.person is None or not token.is_session:
         raise Forbidden("only a session can manage personal keys: sign in with `raftfs login` or in the dashboard")
     return token.person
 

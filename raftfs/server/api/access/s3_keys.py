@@ -18,20 +18,21 @@ from raftfs.errors import Unauthorized
 from raftfs.models import KeyRestriction
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.api.access.authentication import run_as_caller
-from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
+from raftfs.server.service.authorization import AccessControl
+from raftfs.server.service.caller import ALL_PERMISSIONS, TRUSTED_CLIENT, Caller
 from raftfs.server.state.commands import Token
 
 _KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
 _SHARE_ROUTES: Final = ("shares", "share", "policy")
 
 
-def find_key_caller(access: AccessControl, request: Request) -> Caller | None:
-    """Return the caller for the request's S3 key, or None if it names none. Raises Unauthorized if the key is not in
+def find_key_caller(access: AccessControl, request: Request) -> Caller:
+    """Return the caller for the request's S3 key, or TRUSTED_CLIENT. Raises Unauthorized if the key is not in
     this node's state, which may be outdated, or if the request needs ``run_with_key`` for another reason."""
     if parse_anonymous_write(request) is not None:
         raise Unauthorized("an anonymous write needs the bucket's current policy")
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
-        return None
+        return TRUSTED_CLIENT
     if (found := access.find_caller(digest)) is None:
         raise Unauthorized("the S3 key is unknown to this node")
     if _is_restricted(found):
@@ -48,7 +49,8 @@ async def run_with_key(
         with access.acting_as(await identify_anonymous_writer(access, request, anonymous.bucket)):
             return await handler(request)
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
-        return await handler(request)
+        with access.acting_as(TRUSTED_CLIENT):
+            return await handler(request)
     caller = await access.authenticate(digest=digest, timeout_s=request.remaining_s())
     if _is_restricted(caller):
         return await run_as_caller(access, caller, request, handler)
@@ -56,7 +58,8 @@ async def run_with_key(
         if request.route not in _SHARE_ROUTES:
             return await handler(request)
         await access.require_valid_caller(request.remaining_s())
-    return await handler(request)  # a share that belonged to the key would expire with it
+    with access.acting_as(TRUSTED_CLIENT):  # a share that belonged to the key would expire with it
+        return await handler(request)
 
 
 def restriction_of(token: Token) -> KeyRestriction | None:

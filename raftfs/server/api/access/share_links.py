@@ -28,7 +28,7 @@ from raftfs.server.api.files.archive import archive_response
 from raftfs.server.api.files.reading import file_response
 from raftfs.server.api.protocol.entry_fields import content_disposition
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.service import Service

@@ -18,7 +18,8 @@ from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller, require_role, revocable_shares
+from raftfs.server.service.authorization import require_role, revocable_shares
+from raftfs.server.service.caller import current_caller
 from raftfs.server.state.commands import Code, Share, ShareCreate, ShareRevoke
 
 
@@ -74,7 +75,7 @@ class ShareRoutes(RouteGroup):
             digest=digest,
             password=password,
             expires_ms=None if expires_s is None else max(1, round(expires_s * 1000)),
-            creator="" if caller is None else caller.name,
+            creator=caller.name,
             lists=body.listing is not False,
         )
         result = await self.service.proposer.write(command, write)

@@ -29,7 +29,7 @@ from raftfs.server.api.protocol.json_writes import check_no_body, json_write_end
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_lease_claim
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import NODE, CallerScope, current_caller
 from raftfs.server.service.sign_in.sessions import provider_deadline
 from raftfs.server.state.commands import TokenRevoke
 
@@ -106,7 +106,8 @@ class SignInRoutes(RouteGroup):
         if body.jwt is None:
             self._rate_limiter.count(request.client.address)
         try:
-            await self.service.sign_in.sign_in(body, write, request.client)
+            with CallerScope(NODE):  # the client has no permissions yet; the node vouches for the claims it verifies
+                await self.service.sign_in.sign_in(body, write, request.client)
         except AuthorizationPending as error:
             slow_down = {"Retry-After": f"{error.retry_after_s:g}"} if error.retry_after_s else None
             return problem_response(error, write=True, headers=slow_down)
@@ -118,8 +119,8 @@ class SignInRoutes(RouteGroup):
         responses={204: ResponseSpec("The session was revoked.")},
     )
     async def sign_out(self, request: Request, write: WriteOptions) -> Response:
-        caller = current_caller()
-        if caller is None or (session := caller.record) is None or not session.is_session:
+        session = current_caller().record
+        if session is None or not session.is_session:
             raise Forbidden("only a session can sign out: other access tokens are revoked by their name")
         request.subject = session.name
         await self.service.proposer.write(TokenRevoke(session.name), write)

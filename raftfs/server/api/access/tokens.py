@@ -20,13 +20,8 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import (
-    ALL_PERMISSIONS,
-    current_caller,
-    person_id,
-    require_role,
-    revocable_tokens,
-)
+from raftfs.server.service.authorization import person_id, require_role, revocable_tokens
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.service import Service
 from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state import Reader
@@ -97,11 +92,11 @@ class TokenRoutes(RouteGroup):
     )
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
-        if caller is not None and caller.record is not None and caller.record.has_changing_grants:
+        if caller.record is not None and caller.record.has_changing_grants:
             await self.service.access.require_valid_caller(request.remaining_s())
-        name, grants = (None, ALL_PERMISSIONS) if caller is None else (caller.name, caller.grants)
-        found: dict[str, Any] = {"name": name, "grants": grants_json(grants)}
-        if caller is not None and (token := caller.record) is not None and token.person is not None:
+        name = None if caller.is_trusted else caller.name
+        found: dict[str, Any] = {"name": name, "grants": grants_json(caller.grants)}
+        if (token := caller.record) is not None and token.person is not None:
             found |= {"name": token.name, "expires_ms": token.expires_at_ms, **_person_json(token)}
         return json_response(found)
 
@@ -183,7 +178,9 @@ class TokenRoutes(RouteGroup):
             secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
-        checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
+        checks_keys = (
+            current_caller().is_trusted and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
+        )
         token = self.service.reader.run_query(find_token, name=request.path)
         restriction = None if token is None else restriction_of(token)
         if restriction is not None and CHECKS_ACTIONS not in request.headers:

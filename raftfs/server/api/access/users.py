@@ -20,7 +20,8 @@ from raftfs.server.api.protocol.command_fields import command_from
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller, has_role, require_role
+from raftfs.server.service.authorization import has_role, require_role
+from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import (
@@ -156,8 +157,8 @@ class ServiceAccountRoutes(RouteGroup):
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         parent = request.query.get("parent")
-        if parent is None and (caller := current_caller()) is not None and not caller.has_role("admin", ROOT):
-            parent = caller.name
+        if parent is None and not has_role("admin", ROOT):
+            parent = current_caller().name
         now_ms = self.service.access.lease_time_ms()
 
         def respond(reader: Reader) -> Response:
@@ -179,8 +180,7 @@ class ServiceAccountRoutes(RouteGroup):
     )
     async def create(self, request: Request, write: WriteOptions, body: models.ServiceAccountRequest) -> Response:
         request.subject = body.name
-        caller = current_caller()
-        parent = body.parent or ("" if caller is None else caller.name)
+        parent = body.parent or current_caller().name
         command = command_from(
             CreateDependentKey,
             body,
@@ -262,7 +262,7 @@ def _is_visible(token: Token, now_ms: int) -> bool:
     if not token.is_service_account or (token.expires_at_ms is not None and token.expires_at_ms <= now_ms):
         return False
     caller = current_caller()
-    return caller is None or caller.token in (token.id, token.parent) or caller.has_role("admin", ROOT)
+    return caller.token in (token.id, token.parent) or caller.has_role("admin", ROOT)
 
 
 def _chosen_secret(name: str, text: str) -> ChosenSecret:

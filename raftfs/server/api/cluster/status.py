@@ -13,7 +13,8 @@ from raftfs.server.api.cluster.metrics import NodeMetrics
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, FORWARD, REVISION
 from raftfs.server.dashboard.routes import page_response
-from raftfs.server.service.authorization import current_caller, has_role
+from raftfs.server.service.authorization import has_role
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.service import Service
 
 _VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG_SCHEMA)
@@ -133,7 +134,7 @@ class ClusterRoutes(RouteGroup):
         self._node_metrics.status = await self.service.cluster.status()
         # A token without grants is for monitoring, and only an administrator of the whole tree can create one.
         caller = current_caller()
-        self._node_metrics.shows_standbys = caller is None or not caller.grants or caller.has_role("reader", ROOT)
+        self._node_metrics.shows_standbys = not caller.grants or caller.has_role("reader", ROOT)
         return self._metrics.scrape_response(request.headers.get("Accept", ""))
 
     @operation("GET /", "Open the web dashboard.", responses={200: ResponseSpec("HTML.", "text/html")})

@@ -1,6 +1,8 @@
 """``/v1/archive``: streams files and directories as one ZIP file, generated on the fly from a single revision.
 
-Nothing is compressed: most large files already are, and compression would cost a node too much CPU time.
+Permissions are checked once, before the response starts. The body is then read as the node, because the client may lack
+access to the history, of which that revision becomes a part. Nothing is compressed: most large files already are, and
+compression would cost a node too much CPU time.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import PATH_COMPONENT, READ_HEADERS, READ_QUERY, SKIP_PRUNED
 from raftfs.server.service import required_actions
-from raftfs.server.service.authorization import Caller, current_caller
+from raftfs.server.service.caller import NODE, Caller, CallerScope, current_caller
 from raftfs.server.service.files.download_limit import ActiveZipDownload
 from raftfs.server.service.files.operations import Files
 from raftfs.server.service.files.reads import OpenFile
@@ -136,7 +138,7 @@ async def _stream_with_download_slot(
     generate: Callable[[ActiveZipDownload], AsyncGenerator[bytes, None]],
     entries: int,
     revision: StoreRevision,
-    caller: Caller | None,
+    caller: Caller,
 ) -> AsyncGenerator[bytes, None]:
     """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
@@ -170,7 +172,8 @@ async def _generate_zip(
         if not entry.size:
             yield writer.add_entry(entry, b"")
             continue
-        opened = await files.open(stat.path, read)
+        with CallerScope(NODE):
+            opened = await files.open(stat.path, read)
         if entry.size <= WRITE_SLICE_BYTES:
             yield writer.add_entry(entry, b"".join([piece async for piece in _read_file(opened)]))
             continue
@@ -194,14 +197,15 @@ async def _walk_paths(
     files: Files, selected: Sequence[str], read: ReadOptions, *, placeholders: bool
 ) -> AsyncIterator[Stat]:
     for path in selected:
-        stat, _ = await files.stat(path, read)
+        with CallerScope(NODE):
+            stat, _ = await files.stat(path, read)
         if path != paths.ROOT:
             yield stat
         cursor, more = None, stat.is_directory
         while more:
-            page, _ = await files.query(
-                path, read, partial(_list_recursive_page, path, read.revision, cursor, placeholders), cursor=cursor
-            )
+            list_page = partial(_list_recursive_page, path, read.revision, cursor, placeholders)
+            with CallerScope(NODE):
+                page, _ = await files.query(path, read, list_page, cursor=cursor)
             for entry in page.entries:
                 yield entry
             cursor, more = page.next, page.next is not None

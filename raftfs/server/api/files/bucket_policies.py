@@ -14,7 +14,8 @@ from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, oper
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller, require_role
+from raftfs.server.service.authorization import require_role
+from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import BucketPolicy, SetBucketPolicy
 
@@ -70,7 +71,7 @@ class BucketPolicyRoutes(RouteGroup):
 
 
 def bucket_policy_command(path: str, policy: BucketPolicy | None) -> SetBucketPolicy:
-    creator = "" if (caller := current_caller()) is None else caller.name
+    creator = current_caller().name
     return SetBucketPolicy(f"policy-{public_share_name(path)}", path, policy, creator)
 
 

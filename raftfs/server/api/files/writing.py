@@ -53,8 +53,9 @@ from raftfs.server.api.protocol.parameters import (
     int_schema,
 )
 from raftfs.server.service import Service, WriteOptions, required_actions
-from raftfs.server.service.authorization import Caller, current_caller, has_role
+from raftfs.server.service.authorization import has_role
 from raftfs.server.service.bucket_cache import BucketCache
+from raftfs.server.service.caller import Caller, current_caller
 from raftfs.server.service.files.bucket_compatibility import from_older_gateway
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.proposals import raise_if_rejected
@@ -305,12 +306,12 @@ def _without_unreadable_metadata(result: Result) -> Result:
     return replace(result, stat=replace(result.stat, metadata={}))
 
 
-def file_deleted_headers(service: Service, path: str, result: Result, caller: Caller | None) -> dict[str, str]:
+def file_deleted_headers(service: Service, path: str, result: Result, caller: Caller) -> dict[str, str]:
     """Return the response headers for a file's deletion. They report whether the parent directory is now empty, which
     saves the S3 gateway a listing."""
     headers = revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
     parent = split(path)[0]
-    if caller is None or caller.has_role(("list", "delete"), parent, is_directory=True):
+    if caller.has_role(("list", "delete"), parent, is_directory=True):
         # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
         with suppress(errors.RaftfsError):
             if (is_empty := service.reader.is_empty_since(parent, result.revision)) is not None:

@@ -11,7 +11,7 @@ import msgspec
 from raftfs.common.http import Request
 from raftfs.common.protocol.headers import AUTHOR, WANTS_AUTHORS
 from raftfs.server.api.protocol.operations import Parameter
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Author, Stat
 from raftfs.server.state.tables.authorship import load_authors
@@ -36,7 +36,7 @@ class VisibleAuthors:
 
     def __init__(self, *, is_wanted: bool = True) -> None:
         self._caller = current_caller()
-        self._is_shown = is_wanted and (self._caller is None or self._caller.share is None)
+        self._is_shown = is_wanted and self._caller.share is None
         self._authors: dict[int | None, Author] = {}
 
     def load(self, reader: Reader, revisions: Iterable[int | None]) -> None:
@@ -45,9 +45,7 @@ class VisibleAuthors:
 
     def fields(self, path: str, **revisions: int | None) -> dict[str, Any]:
         """Return a JSON field for each of the loaded ``revisions`` that has an author."""
-        if not self._authors or not (
-            self._caller is None or self._caller.has_role(("get", "list", "list-versions"), path)
-        ):
+        if not self._authors or not self._caller.has_role(("get", "list", "list-versions"), path):
             return {}
         return {name: author_json(self._authors[at]) for name, at in revisions.items() if at in self._authors}
 

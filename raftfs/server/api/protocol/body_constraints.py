@@ -1,6 +1,6 @@
-"""What validators, handlers and the state machine require of request bodies, as JSON Schema for the OpenAPI document.
+"""The constraints on request bodies, as JSON Schema for the OpenAPI document.
 
-Nothing is enforced here, because those checks have better messages. A test compares this module with them.
+Validators, handlers and the state machine enforce them, with better messages. A test compares this module with those.
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from raftfs.common.backoff import Backoff
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.decoding import UNDECODABLE
@@ -522,7 +523,7 @@ class PeerTransport:
 
     async def _dial_loop(self, peer: _Peer, channel: Channel) -> None:
         """Keep an outgoing connection open for ``channel``, reconnecting with backoff, until cancelled."""
-        delay_s, longest_s = self._redial_s
+        backoff = Backoff(*self._redial_s)
         while True:
             if channel == "control":
                 await peer.has_control.wait()
@@ -534,7 +535,7 @@ class PeerTransport:
                 frames = asyncio.Queue()
                 connection = await self._dial(peer, other, channel, frames)
             if connection is not None:
-                delay_s = self._redial_s[0]
+                backoff.reset()
                 try:
                     self._on_outgoing_opened(peer, channel, connection)
                     while await frames.get() is not None:
@@ -543,11 +544,10 @@ class PeerTransport:
                     self._on_outgoing_lost(peer, channel)
                     connection.abort()
             if peer.rejection is not None:
-                delay_s = _REJECTED_REDIAL_S
+                backoff.delay_s = _REJECTED_REDIAL_S
             with suppress(TimeoutError):
-                async with asyncio.timeout(delay_s * (0.5 + random.random())):
+                async with asyncio.timeout(backoff.advance() * (0.5 + random.random())):
                     await dialed_in.wait()
-            delay_s = min(2 * delay_s, longest_s)
 
     async def _dial(
         self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _FrameQueue

@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk.space import FULL_DISK_ADVICE
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.stall_timeout import stall_timeout
@@ -242,7 +243,7 @@ class ChunkPusher:
         put.quorum.record_stored(self._me, chunks, started)
 
     async def _put_on_peer(self, put: _PushState, peer: str, chunks: ChunksByDigest) -> None:
-        backoff_s = limits.CHUNK_RETRY_S_MIN
+        backoff = Backoff(limits.CHUNK_RETRY_S_MIN, limits.CHUNK_RETRY_S_MAX)
         while True:
             try:
                 async with self._send_semaphores[peer].hold(sum(map(len, chunks.values()))):
@@ -260,8 +261,7 @@ class ChunkPusher:
                 if put.settled or peer in put.full or not put.retry():
                     return
                 put.changed.set()
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(2 * backoff_s, limits.CHUNK_RETRY_S_MAX)
+            await backoff.sleep()
 
     async def put_on_member(self, member: str, digest: bytes, data: bytes) -> None:
         """Store a chunk on a single member, or raise StorageFull or Unavailable."""

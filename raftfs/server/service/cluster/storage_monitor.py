@@ -12,8 +12,8 @@ import math
 from collections.abc import Mapping
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk.write_tracking import TrackedStorage
-from raftfs.common.outgoing.node_backoff import Backoff
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.cluster.write_health import WriteHealth

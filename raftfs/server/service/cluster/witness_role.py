@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader, copy_size_upper_bound
@@ -40,7 +41,8 @@ class WitnessRole:
         self._consensus, self._reader, self._space = context.consensus, context.reader, context.space
         self._thread, self._clock, self._cluster = context.housekeeping, context.clock, cluster
         self._fit_rounds: dict[str, int] = {}  # data node → consecutive rounds in which it was fit to lead
-        self._backoff_s, self._next_transfer_s = 0.0, -math.inf
+        self._backoff = Backoff(limits.WITNESS_BACKOFF_S_MIN, limits.WITNESS_BACKOFF_S_MAX)
+        self._next_transfer_s = -math.inf
         self._samples = deque[tuple[float, int]]()  # (monotonic time, total bytes of new chunks)
         self._sampled_seq: int | None = None
         self._space.get_snapshot_bytes = partial(copy_size_upper_bound, context.config.data_dir / "state.db")
@@ -65,10 +67,10 @@ class WitnessRole:
         """Back off after every attempt: a data node may take the leadership and lose it for a reason that its status
         does not show."""
         now_s = self._clock.monotonic()
-        is_repeated = now_s < self._next_transfer_s + limits.WITNESS_BACKOFF_RESET_S
-        doubled_s = min(2 * self._backoff_s, limits.WITNESS_BACKOFF_S_MAX)
-        self._backoff_s = doubled_s if is_repeated else limits.WITNESS_BACKOFF_S_MIN
-        self._next_transfer_s, self._fit_rounds = now_s + self._backoff_s, {}
+        if now_s >= self._next_transfer_s + limits.WITNESS_BACKOFF_RESET_S:
+            self._backoff.reset()
+        self._next_transfer_s = now_s + self._backoff.advance()
+        self._fit_rounds = {}
         log.info("this node is the witness: transferring the leadership to the data node %s", to)
         await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
 

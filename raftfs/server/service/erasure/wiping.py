@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.common.disk import fsync
 from raftfs.common.disk.space import is_out_of_space
 from raftfs.errors import CorruptData, StorageFull
@@ -138,21 +139,22 @@ class ErasureWiper:
         self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
 
     async def _run_steps_between_entries(self, steps: Iterator[bool]) -> None:
-        backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
+        backoff = Backoff(limits.RECLAIM_RETRY_S, limits.SPACE_POLL_S)
+        activity = self._status.activity
         while True:
             started_s = self._clock.monotonic()
             result = await self._consensus.run_between_entries(lambda _: next(steps, None))
             if result is None:
                 return
             if result:
-                backoff_s, self._status.activity = limits.RECLAIM_RETRY_S, activity
+                backoff.reset()
+                self._status.activity = activity
                 await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
             else:
                 self._status.activity = (
                     "waiting for a long read of its state database to finish, or for disk space to checkpoint it"
                 )
-                await asyncio.sleep(backoff_s)
-                backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
+                await backoff.sleep()
 
     async def _purge_evicted_and_quarantined(self) -> None:
         """Delete unreferenced quarantined and evicted replicas, once garbage collection has passed another seal."""

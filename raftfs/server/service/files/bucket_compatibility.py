@@ -14,7 +14,7 @@ from raftfs.common import buckets
 from raftfs.common.buckets import BucketConfiguration, MalformedSetting, PublicAccessBlock, Versioning
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, NotADirectory, NotFound
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ConfigureBucket, MakeDirectory, SetMetadata, Transaction
 
@@ -120,7 +120,7 @@ def _may_be_gateway(reader: Reader) -> bool:
     """A gateway acts with its client's S3 key. Without access control, releases before 0.2.0 do not name the key, so
     they cannot be told from other clients."""
     caller = current_caller()
-    if caller is None:
+    if caller.is_trusted:
         return True
     if caller.record is None:  # only ``Raftfs-S3-Key`` yields a token id without a record
         return caller.token != 0

@@ -10,7 +10,7 @@ from typing import Any
 
 from raftfs.errors import Overloaded
 from raftfs.limits import ARCHIVE_OVERHEAD_ENTRIES, ARCHIVE_STALL_S, ARCHIVES_ENTRIES_MAX
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 
 
 @dataclass(eq=False, slots=True)
@@ -41,9 +41,9 @@ class ZipDownloadLimiter:
         return f"<ZipDownloadLimiter, {len(self._slots)} in use>"
 
     @contextmanager
-    def acquire(self, caller: Caller | None, entries: int) -> Iterator[ActiveZipDownload]:
+    def acquire(self, caller: Caller, entries: int) -> Iterator[ActiveZipDownload]:
         """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
-        owner = None if caller is None else "visitors of shares" if caller.share is not None else repr(caller.name)
+        owner = None if caller.is_trusted else "visitors of shares" if caller.share is not None else repr(caller.name)
         task = asyncio.current_task()
         assert task is not None
         slot = ActiveZipDownload(owner, task, entries)

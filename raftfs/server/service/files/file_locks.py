@@ -15,11 +15,12 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.backoff import Backoff
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.server.service import required_actions
-from raftfs.server.service.authorization import current_caller, has_role, require_role
+from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -91,15 +92,16 @@ class FileLockService:
         """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
         require_role("lock", lease.name)
         await self._access.require_valid_caller(timeout_s)
-        recalled, caller = await self._exchange_recalls_with_leader(lease.token, None), current_caller()
+        recalled = await self._exchange_recalls_with_leader(lease.token, None)
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
-            if caller is None or one.inode is not None or caller.has_role(("reader", "lock"), one.path)
+            if one.inode is not None or has_role(("reader", "lock"), one.path)
         ]  # fmt: skip
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""
-        loop, backoff_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
+        backoff = Backoff(limits.RECALL_LOOK_S_MIN, limits.RECALL_LOOK_S_MAX, factor=1.2)
+        loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
             if loop.time() >= deadline_s:
@@ -111,8 +113,7 @@ class FileLockService:
                 )
             with suppress(RaftfsError):
                 await self._exchange_recalls_with_leader(found.token, found.number)
-            await asyncio.sleep(backoff_s)
-            backoff_s = min(1.2 * backoff_s, limits.RECALL_LOOK_S_MAX)
+            await backoff.sleep()
 
     async def _exchange_recalls_with_leader(self, token: int, number: int | None) -> list[int]:
         """Recall delegation ``number``, if given, of lease ``token`` on the leader. List the lease's recalls."""

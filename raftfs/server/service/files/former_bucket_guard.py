@@ -14,8 +14,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs.common.buckets import MalformedSetting
-from raftfs.common.contexts import fresh_context
 from raftfs.errors import AlreadyExists
+from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import DatabaseReaderThread
@@ -51,7 +51,7 @@ async def confine_to_present_bucket(
         insertion = Transaction([], [boundary], version_ids=[f"{BOUNDARY_ID_PREFIX}{boundary.position}"])
         proposal = proposer.propose(insertion, timeout_s=write.timeout_s, is_restore=True)
         with suppress(AlreadyExists):  # from a concurrent deletion
-            await asyncio.create_task(proposal, context=fresh_context())  # as the node: the caller may not import
+            await asyncio.create_task(proposal, context=context_of(NODE))  # the caller may not import
     if not (version_ids or command.revisions):
         return replace(command, version_ids=[], revisions=[0])  # a command must name something, and no entry has 0
     return replace(command, version_ids=version_ids)

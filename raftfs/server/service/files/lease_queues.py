@@ -15,7 +15,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
-from raftfs.server.service.authorization import current_caller, require_role
+from raftfs.server.service.authorization import require_role
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -175,7 +176,7 @@ class LeaseQueues:
         if ticket is None or ticket > self._last_ticket:  # a ticket from a wrong clock would stay last for long
             ticket = self._last_ticket
         caller = current_caller()
-        waiter = _Waiter(name, id, None if caller is None else caller.name, ticket)
+        waiter = _Waiter(name, id, None if caller.is_trusted else caller.name, ticket)
         waiter.expires_s = asyncio.get_running_loop().time() + self._silence_s
         if self._places.try_take(waiter.owner):
             self._waiters[name, id] = waiter

@@ -16,7 +16,8 @@ from raftfs import limits
 from raftfs.common.contexts import fresh_context
 from raftfs.common.paths import ROOT, normalize
 from raftfs.errors import Overloaded, Pruned
-from raftfs.server.service.authorization import AccessControl, Caller, current_caller, readable_subtrees
+from raftfs.server.service.authorization import AccessControl, readable_subtrees
+from raftfs.server.service.caller import Caller, current_caller
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.reads import ReadGate
 from raftfs.server.service.garbage_collection.collector import run_periodically
@@ -59,9 +60,9 @@ class WatchRegistry:
             raise Overloaded(
                 f"this node already has {len(self.open_watches)} open watches, which is the limit", retry_after_s=1.0
             )
-        if (caller := watch.caller) is not None and not caller.has_role("admin", ROOT):
+        if not watch.caller.has_role("admin", ROOT):
             # By name, which all sessions and personal keys of a person share.
-            held = sum(one.caller is not None and one.caller.name == caller.name for one in self.open_watches)
+            held = sum(one.caller.name == watch.caller.name for one in self.open_watches)
             if held >= limits.WATCHERS_MAX - len(self.open_watches):
                 raise Overloaded(
                     f"this token has {held} watches on this node, and the remaining capacity is reserved for other "
@@ -102,7 +103,7 @@ class WatchRegistry:
             return []
         return await self._read_events_coalesced(revision)
 
-    def require_valid_credentials(self, caller: Caller | None) -> None:
+    def require_valid_credentials(self, caller: Caller) -> None:
         self._access.require_valid_credentials(self._reader, caller)
         self._access.note_use(caller)  # a watch can stay open for days
 
@@ -142,7 +143,7 @@ class Watch:
     """One open watch. ``_roots``: the watched paths, none inside another. ``revision``: every change up to this
     revision has been sent or is outside those paths."""
 
-    def __init__(self, watches: WatchRegistry, roots: Sequence[str], caller: Caller | None, *, progress: bool) -> None:
+    def __init__(self, watches: WatchRegistry, roots: Sequence[str], caller: Caller, *, progress: bool) -> None:
         self._watches, self._roots, self.caller, self.revision = watches, roots, caller, 0
         self._progress = progress
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from raftfs import limits
+from raftfs.common.backoff import Backoff
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import ReclaimProgress, StateMachine
 from raftfs.server.state.storage.repacking import DiskPressure
@@ -27,8 +28,8 @@ class SpaceReclaimer:
 
     async def run_round(self) -> None:
         """Reclaim as much space as possible. Raises StorageFull if a step does not fit even with the reserve."""
-        backoff_s = limits.RECLAIM_RETRY_S
-        while self._consensus.rejoin_reason is None and backoff_s < limits.SPACE_POLL_S:
+        backoff = Backoff(limits.RECLAIM_RETRY_S, limits.SPACE_POLL_S)
+        while self._consensus.rejoin_reason is None and backoff.delay_s < limits.SPACE_POLL_S:
             started_s = self._clock.monotonic()
             if self._space.is_reserve_low:
                 self._consensus.request_log_compaction(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
@@ -36,10 +37,9 @@ class SpaceReclaimer:
             if result is ReclaimProgress.ALL:
                 return
             if result is ReclaimProgress.BLOCKED:
-                await asyncio.sleep(backoff_s)
-                backoff_s *= 2
+                await backoff.sleep()
             else:
-                backoff_s = limits.RECLAIM_RETRY_S
+                backoff.reset()
                 pause_factor = limits.PRUNE_REST_TIMES if self._disk_pressure is DiskPressure.NONE else 1
                 await asyncio.sleep(pause_factor * (self._clock.monotonic() - started_s))
 

@@ -28,6 +28,7 @@ from raftfs.errors import CorruptData, RaftfsError
 from raftfs.models import Damage, ScrubReport
 from raftfs.server.chunks import FOLDERS
 from raftfs.server.consensus import verify_segment
+from raftfs.server.service.caller import NODE, CallerScope
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.cluster.status import ClusterView
@@ -240,7 +241,7 @@ class Scrub:
             await asyncio.sleep(self.retry_s)
 
     async def _propose_no_op(self) -> None:
-        with suppress(RaftfsError):  # no upload has this id, so the command changes nothing
+        with CallerScope(NODE), suppress(RaftfsError):  # no upload has this id, so the command changes nothing
             await self._proposer.propose(UploadAbort(0))
 
     async def _scrub_state(self) -> None:

@@ -36,7 +36,7 @@ from raftfs.server.state.tables.version_changes import record_version_change
 from raftfs.server.state.version_tables.copied_rows import record_copied_rows
 from raftfs.server.state.version_tables.locked_versions import has_locked_versions
 
-FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
+FORGET_ADVICE: Final = ". To delete an old version here, use `raftfs history delete --as-replicator` with admin:/"
 """Appended to the rejection of ``Forget`` on a standby, whose ordinary history does not follow the source's."""
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
@@ -115,7 +115,7 @@ def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool =
         if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
             return (
                 f"{top} is read-only, because this cluster is a standby of {marker.source}: write to the source "
-                "cluster. If the source is lost, fail over with `raftfs follow --to URL --promote`"
+                "cluster. If the source is lost, fail over with `raftfs replicate promote --to URL`"
             )
     return None
 

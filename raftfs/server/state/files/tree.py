@@ -471,7 +471,7 @@ class FileTree:
             raise Rejected(
                 Code.TOO_MANY_NAMES,
                 f"cannot restore a directory at once if its history has more than {maximum} names: restore its "
-                "entries one by one, as `raftfs undelete` does",
+                "entries one by one, as `raftfs history restore` does",
             )
 
     def count_searched_rows(self, number: int) -> None:

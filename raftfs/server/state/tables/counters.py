@@ -43,5 +43,5 @@ def skip_counters(db: sqlite3.Connection, meta: StateMeta, command: SkipCounters
 
 
 def is_recovery_entry(meta: StateMeta, term: int) -> bool:
-    """Return True if the next log entry, which has this term, is the one that ``raftfs recover`` has appended."""
+    """Return True if the next log entry, which has this term, is the one that a quorum recovery has appended."""
     return 0 < meta.rules.recovery_term_gap <= term - meta.applied_term

@@ -66,43 +66,45 @@ def test_example_of_the_manual_is_applied_once(raftfs: Raftfs, fs: Client) -> No
     assert apply(raftfs, file, "--dry-run").out.endswith("10 changes to make (dry run)\n")
     assert fs.revision() == before
     assert apply(raftfs, "\ufeff" + file.replace("\n", "\r\n")).out.strip() == first
-    revision, tokens = fs.revision(), fs.token_list()
+    revision, tokens = fs.revision(), fs.admin.tokens.list()
     assert apply(raftfs, file).out.strip() == second
-    assert (fs.revision(), fs.token_list()) == (revision, tokens)
-    assert fs.quota("/uploads").bytes_max == 50 * 2**30
-    assert fs.lifecycle("/logs").rules == [LifecycleRule(id="week", expire_s=7 * 86_400, noncurrent_s=86_400)]
-    assert fs.token_s3_secret("my_app") == SECRET
+    assert (fs.revision(), fs.admin.tokens.list()) == (revision, tokens)
+    assert fs.admin.quotas.show("/uploads").bytes_max == 50 * 2**30
+    assert fs.admin.lifecycle.show("/logs").rules == [
+        LifecycleRule(id="week", expire_s=7 * 86_400, noncurrent_s=86_400)
+    ]
+    assert fs.admin.tokens.s3_secret("my_app") == SECRET
 
 
 def test_what_the_file_does_not_mention_stays(raftfs: Raftfs, fs: Client) -> None:
     other = LifecycleRule(id="other", expire_s=10**6)
     fs.mkdir("/kept")
-    fs.set_quota("/kept", files_max=5, bytes_max=9)
-    fs.set_lifecycle("/kept", [other])
-    fs.share("/kept", public=True)
+    fs.admin.quotas.set("/kept", files_max=5, bytes_max=9)
+    fs.admin.lifecycle.set("/kept", [other])
+    fs.shares.create("/kept", public=True)
     converge(raftfs, '[[directories]]\npath = "/kept"\nquota_bytes = "unlimited"\nrules = [{id = "a", expire = "9d"}]')
-    assert (fs.quota("/kept").files_max, fs.quota("/kept").bytes_max) == (5, None)
-    assert fs.lifecycle("/kept").rules == [other, LifecycleRule(id="a", expire_s=9 * 86_400)]
-    assert "/kept" in [share.path for share in fs.shares()]
+    assert (fs.admin.quotas.show("/kept").files_max, fs.admin.quotas.show("/kept").bytes_max) == (5, None)
+    assert fs.admin.lifecycle.show("/kept").rules == [other, LifecycleRule(id="a", expire_s=9 * 86_400)]
+    assert "/kept" in [share.path for share in fs.shares.list()]
 
 
 def test_public_access_changes_in_every_direction(raftfs: Raftfs, fs: Client) -> None:
     for public in ("read", "list", "read", "no", "list", "no"):
         converge(raftfs, f'[[directories]]\npath = "/site"\npublic = "{public}"')
-        found = [share.listing for share in fs.shares() if share.path == "/site"]
+        found = [share.listing for share in fs.shares.list() if share.path == "/site"]
         assert found == {"read": [False], "list": [True], "no": []}[public]
 
 
 def test_directory_is_not_reported_private_while_its_parent_exposes_it(raftfs: Raftfs, fs: Client) -> None:
     inner = '[[directories]]\npath = "/shop/orders"\npublic = "no"\n'
     fs.mkdir("/shop/orders", parents=True)
-    fs.share("/shop", public=True)
+    fs.shares.create("/shop", public=True)
     assert "stays public, because /shop is" in apply(raftfs, inner).err
     assert "the public share of /shop remains" in raftfs("share", "revoke-acls", "/shop/orders").err
     assert converge(raftfs, f'{inner}[[directories]]\npath = "/shop"\npublic = "no"') == ["end public access"]
     for pattern, is_exposed in (("images/*", False), ("o*", True)):
         statement = {**allow("GetObject", f"shop/{pattern}"), "Principal": "*"}
-        fs.set_bucket_policy("shop", policy(statement))
+        fs.buckets.set_policy("shop", policy(statement))
         assert (apply(raftfs, inner).code != 0) == is_exposed
 
 
@@ -110,10 +112,10 @@ def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:
     text = '[[keys]]\nid = "rotated"\nsecret_file = "secret"\ngrants = ["{}:/a/"]'
     Path("secret").write_text("first secret\r\n")
     assert converge(raftfs, text.format("writer")) == ["create"]
-    assert fs.token_s3_secret("rotated") == "first secret"
+    assert fs.admin.tokens.s3_secret("rotated") == "first secret"
     Path("secret").write_text(SECRET)
     assert converge(raftfs, text.format("reader")) == ["change secret, grants"]
-    assert fs.token_s3_secret("rotated") == SECRET
+    assert fs.admin.tokens.s3_secret("rotated") == SECRET
 
 
 def test_only_a_new_secret_keeps_the_service_accounts_of_a_key(raftfs: Raftfs, fs: Client) -> None:
@@ -154,8 +156,8 @@ def test_users_policies_and_tokens_converge(raftfs: Raftfs, fs: Client) -> None:
     changed = (text % "").replace('["web"], enabled = false', '["web", "readonly"], enabled = true')
     actions = ["change secret", "change document", "change secret, policies, status", "change secret, policy"]
     assert converge(raftfs, changed) == actions
-    assert fs.service_account("job").grants == fs.user("ann").grants
-    assert fs.token_s3_secret("job") == SECRET
+    assert fs.admin.service_accounts.show("job").grants == fs.admin.users.show("ann").grants
+    assert fs.admin.tokens.s3_secret("job") == SECRET
     in_the_way = apply(raftfs, KEY.replace("app", "ann") + 'secret_file = "secret"')
     assert "key ann: a user or a service account has this name" in in_the_way.err
 
@@ -165,7 +167,7 @@ def test_commands_manage_users(raftfs: Raftfs, fs: Client) -> None:
     assert raftfs("policy", "set", "docs", "read.json").out.startswith("docs: get")
     secret = raftfs("user", "create", "bob", "docs").out.strip()
     assert raftfs("user", "create", "bob").code == exit_codes.CONFLICT
-    assert fs.token_s3_secret("bob") == secret
+    assert fs.admin.tokens.s3_secret("bob") == secret
     assert raftfs("user", "edit", "bbo", "--secret-env=APP_SECRET").code == exit_codes.NOT_FOUND
     assert raftfs("service-account", "create", "cron", "bob", "--policy=read.json", "--secret-env=APP_SECRET").code == 0
     Path("empty.json").touch()
@@ -182,7 +184,7 @@ def test_object_lock_is_enabled_but_never_disabled(raftfs: Raftfs, fs: Client) -
     assert converge(raftfs, text + "object_lock = true")[1:] == ["enable versioning", "enable object lock"]
     converge(raftfs, text + 'object_lock = true\ndefault_retention = {mode = "governance", days = 3}')
     assert apply(raftfs, text + "object_lock = true").out == "nothing to change\n"
-    assert [(one.mode, one.days) for one in fs.object_lock_configs()] == [("governance", 3)]
+    assert [(one.mode, one.days) for one in fs.admin.retention.show_all()] == [("governance", 3)]
     for line in ("object_lock = false", "versioning = false"):
         assert apply(raftfs, text + line).code == exit_codes.CONFLICT
     assert converge(raftfs, text + "object_lock = true\ndefault_retention = {}") == ["set default retention"]
@@ -190,7 +192,7 @@ def test_object_lock_is_enabled_but_never_disabled(raftfs: Raftfs, fs: Client) -
 
 def test_cluster_wide_defaults_converge(raftfs: Raftfs, fs: Client) -> None:
     converge(raftfs, '[settings]\nsnapshot_every_s = "6h"\n[default_cors]\norigins = ["https://example.org"]')
-    assert (fs.cluster_settings().snapshot_every_s, fs.cluster_cors()) == (21_600, ["https://example.org"])
+    assert (fs.admin.cluster.settings().snapshot_every_s, fs.admin.cluster.cors()) == (21_600, ["https://example.org"])
 
 
 def test_all_features_converge_together(raftfs: Raftfs, fs: Client) -> None:
@@ -230,10 +232,10 @@ def test_all_features_converge_together(raftfs: Raftfs, fs: Client) -> None:
 
 def test_file_or_token_in_the_way_is_reported_and_kept(raftfs: Raftfs, fs: Client) -> None:
     fs.write("/b", b"data")
-    fs.token_create("app")
+    fs.admin.tokens.create("app")
     assert "/b: a file has this path" in apply(raftfs, DIRECTORY).err
     assert "key app: a token that is not an S3 key" in apply(raftfs, KEY + 'secret_env = "APP_SECRET"').err
-    assert [one.s3 for one in fs.token_list() if one.name == "app"] == [False]
+    assert [one.s3 for one in fs.admin.tokens.list() if one.name == "app"] == [False]
 
 
 async def test_concurrent_runs_are_safe(cluster: LocalCluster, fs: Client, home: Path) -> None:
@@ -255,7 +257,7 @@ def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypa
     sources = {"from a file": "--file=secret", "from a pipe": "--file=-", SECRET: "--secret-env=APP_SECRET"}
     for secret, option in sources.items():
         assert raftfs("token", "create", "chosen", "--s3", "--replace", option).out == "created S3 key chosen\n"
-        assert fs.token_s3_secret("chosen") == secret
+        assert fs.admin.tokens.s3_secret("chosen") == secret
     for option in ("--file=missing", "--secret-env=MISSING"):
         assert raftfs("token", "create", "other", "--s3", option).code == exit_codes.USAGE
 

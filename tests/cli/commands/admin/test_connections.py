@@ -24,7 +24,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.provisioning.connection_file import save_automatically
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
-from tests.cli.terminal.test_confirmation import terminal
+from tests.cli.terminal.typed_answers import terminal
 
 Run = Callable[[str], CliResult]
 
@@ -186,9 +186,9 @@ def test_library_uses_the_same_connections(run: Run, cluster: LocalCluster, monk
 
 def test_session_belongs_to_its_connection(run: Run, cluster: LocalCluster) -> None:
     with cluster.client() as client:
-        identity = client.cluster_status().identity
+        identity = client.admin.cluster.status().identity
         assert identity is not None
-        token = client.token_create("ann", ["reader:/"])
+        token = client.admin.tokens.create("ann", ["reader:/"])
     stored_sessions.save(stored_sessions.StoredSession(identity, [cluster.url], None, token, "guest"))
     run("connection create second {prod}")
     assert run("cat guest:/name").out == "prod"

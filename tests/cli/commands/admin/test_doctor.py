@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import threading
@@ -22,21 +21,10 @@ from raftfs.models import ClusterStatus
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
+from tests.cli.commands.admin.doctor_reports import findings_about, run_doctor, wait_for_findings
 from tests.support.clusters import run_cluster, wait_caught_up, wait_until
 from tests.support.host_resources import skip_unsupported
 from tests.support.http_requests import status_of
-
-
-def run_doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
-    """Run ``raftfs doctor`` through the frontend, and return its exit code and JSON report."""
-    ca = [] if cluster.ca is None else ["--ca", str(cluster.ca)]
-    done = subprocess.run(
-        [*raftfs_command(), "-e", cluster.url, *ca, "doctor", "--json", *options],
-        env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
-    )  # fmt: skip
-    assert done.stdout, done.stderr
-    return done.returncode, json.loads(done.stdout)
-
 
 HOST_DEPENDENT_FINDINGS = ("disk", "fsync")
 """Findings that can be correct on any test machine, whose disk may be nearly full or busy."""
@@ -58,26 +46,8 @@ def wait_until_healthy(cluster: LocalCluster) -> dict[str, Any]:
         raise AssertionError(f"found until the end: {seen}") from error
 
 
-def findings_about(report: dict[str, Any], about: str) -> list[dict[str, Any]]:
-    assert all(finding["what"] and finding["do"] for finding in report["findings"])
-    return [finding for finding in report["findings"] if finding["about"] == about]
-
-
 def any_follower(cluster: LocalCluster) -> str:
     return next(node for node in cluster.nodes if node != cluster.leader())
-
-
-def wait_for_findings(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, Any]:
-    """Return the first report whose findings on ``about`` are exactly at ``where``. A busy machine may be slow."""
-
-    def matching_report() -> dict[str, Any] | None:
-        code, report = run_doctor(cluster)
-        assert code == (exit_codes.OK if report["ok"] else exit_codes.FAILURE)
-        return (
-            report if sorted(finding["where"] for finding in findings_about(report, about)) == sorted(where) else None
-        )
-
-    return wait_until(f"findings about {about} at {where}", matching_report, timeout_s=180)
 
 
 @pytest.mark.deep
@@ -149,7 +119,7 @@ def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
 
 def has_missing_chunks(cluster: LocalCluster) -> bool:
     with cluster.client() as client:
-        return any(member.missing_chunks for member in client.cluster_status().members)
+        return any(member.missing_chunks for member in client.admin.cluster.status().members)
 
 
 @pytest.mark.deep
@@ -198,8 +168,8 @@ def test_doctor_reports_clock_skew(tmp_path: Path) -> None:
 
         offset.write_text("+5184000")  # 60 days ahead; this node is then made the leader
         with cluster.client() as client:
-            assert client.cluster_status().time_ahead_ms == 0
-            client.cluster_transfer(late)
+            assert client.admin.cluster.status().time_ahead_ms == 0
+            client.admin.cluster.transfer(late)
             dated = [client.write("/dated", b"").modified_ms for _ in range(3)]
             wait_until("another one to lead", lambda: cluster.leader() != late)
             dated.append(client.write("/dated", b"").modified_ms)

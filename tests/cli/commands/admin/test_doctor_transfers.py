@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.cli.commands.admin.test_doctor import findings_about
+from tests.cli.commands.admin.doctor_reports import findings_about
 from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
 from tests.support.host_resources import MIB, count_open_uploads
 from tests.support.releases import extract_release
@@ -66,9 +66,9 @@ def restart(cluster: LocalCluster, name: str, setup: str, launcher: Sequence[str
 def test_check_changes_nothing_even_under_object_lock_and_a_quota(cluster: LocalCluster) -> None:
     with cluster.client() as fs:
         fs.mkdir("/team")
-        fs.set_object_lock_config("/team", mode="compliance", days=1)
-        fs.set_quota("/team", bytes_max=1)
-        limited = fs.token_create("limited", ["reader:/a", "writer:/team"])
+        fs.admin.retention.enable("/team", mode="compliance", days=1)
+        fs.admin.quotas.set("/team", bytes_max=1)
+        limited = fs.admin.tokens.create("limited", ["reader:/a", "writer:/team"])
         revision = fs.revision()
         reports = [doctor(cluster), doctor(cluster, limited)]
         assert fs.revision() == revision
@@ -81,7 +81,7 @@ def test_check_changes_nothing_even_under_object_lock_and_a_quota(cluster: Local
 
 def test_reader_is_told_that_nothing_was_written(cluster: LocalCluster) -> None:
     with cluster.client() as fs:
-        token = fs.token_create("reader", ["reader:/"])
+        token = fs.admin.tokens.create("reader", ["reader:/"])
     shown = run_raftfs(cluster, "doctor", token=token).stdout
     assert "writing and reading back was not checked: these credentials may not" in shown
 
@@ -90,7 +90,7 @@ def test_upload_is_readable_only_by_a_client_that_could_commit_and_read_it(clust
     name = "n" * 32
     with cluster.client() as fs:
         grants = ["writer:/team", "reader:/", "put:/", "writer:/other"]
-        tokens = [fs.token_create(f"client-{number}", [grant]) for number, grant in enumerate(grants)]
+        tokens = [fs.admin.tokens.create(f"client-{number}", [grant]) for number, grant in enumerate(grants)]
 
     def request(method: str, target: str, token: str, body: bytes | None = None) -> tuple[int, bytes]:
         with closing(HTTPSConnection(urlsplit(cluster.url).netloc, context=context)) as connection:
@@ -143,7 +143,7 @@ def test_older_servers_are_checked_with_a_file(tmp_path: Path) -> None:
         report = doctor(cluster)
         assert {one["where"] for one in findings_about(report, "download")} - {cluster.url} == {"n1"}
         assert {"n2", "n3"} <= {*report["transfers"]["served_by"]}
-        assert (list(fs.list("/")), fs.removed("/").versions) == ([], [])
+        assert (list(fs.list("/")), fs.trash.list("/").versions) == ([], [])
         shown = run_raftfs(cluster, "-e", cluster.url_of("n3"), "cluster", "capacity").stdout
         assert "the usage of the disk of n1 is unknown" in shown
         assert "unfinished uploads" in shown

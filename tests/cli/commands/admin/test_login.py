@@ -39,7 +39,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 from tests.docs.conftest import code_blocks
-from tests.mount.conftest import skip_unless_mountable, wait_until_mounted
+from tests.interfaces.mount.conftest import skip_unless_mountable, wait_until_mounted
 from tests.support import identity_providers
 from tests.support.clusters import wait_until
 from tests.support.issuer import Issuer
@@ -71,7 +71,7 @@ def cluster(issuer: Issuer, ports: dict[str, int]) -> Iterator[LocalCluster]:
         {"name": "lemon", "issuer": f"http://127.0.0.1:{ports['lemon']}/", **client},
     ]
     with LocalCluster(nodes=1, auth=True, s3=True, providers=providers) as cluster, cluster.client() as admin:
-        wait_until("the current format", lambda: admin.cluster_status().format == FORMAT_VERSION)
+        wait_until("the current format", lambda: admin.admin.cluster.status().format == FORMAT_VERSION)
         admin.write("/team/file", b"data", parents=True)
         yield cluster
 
@@ -81,7 +81,7 @@ def admin(cluster: LocalCluster) -> Iterator[Client]:
     """An administrator's client. Each provider's group "staff" may write to /team."""
     with cluster.client() as client:
         for provider in ("company", "oidc", "lemon"):
-            client.binding_set(provider, provider, "groups", "staff", GRANTS)
+            client.admin.bindings.create(provider, provider, "groups", "staff", GRANTS)
         yield client
 
 
@@ -196,7 +196,7 @@ def test_wrong_redirect_stores_no_session(query: str, message: str) -> None:
 def test_login_says_what_is_missing(raftfs: Raftfs, admin: Client) -> None:
     for words in ((), ("--provider", "compny")):
         assert "choose an identity provider with --provider: company, oidc, lemon" in raftfs("login", *words).err
-    admin.binding_delete("company")
+    admin.admin.bindings.delete("company")
     done = raftfs("login", "--provider", "company", "--no-browser")
     assert (done.code, "raftfs binding create" in done.err) == (exit_codes.DENIED, True)
     assert "raftfs login" in raftfs("ls", "/team").err
@@ -221,7 +221,7 @@ def test_session_is_used_only_for_its_cluster_and_after_every_token(
 ) -> None:
     log_in(raftfs)
     with Client() as client, pickle.loads(pickle.dumps(client)) as copy:
-        assert client.whoami().person == copy.whoami().person == person
+        assert client.auth.whoami().person == copy.auth.whoami().person == person
     assert fsspec.filesystem("raftfs", skip_instance_cache=True).cat("/team/file") == b"data"
     assert "1 of 1 member" in raftfs("doctor").out, "it contacts each member at its own URL"
     assert raftfs("whoami", as_admin(cluster)).out.startswith("root token")
@@ -269,15 +269,15 @@ def test_running_client_follows_logins(raftfs: Raftfs, cluster: LocalCluster, pe
 
 def test_public_files_stay_readable_after_the_session_has_ended(raftfs: Raftfs, admin: Client, person: str) -> None:
     admin.write("/public/hidden/file", b"for all", parents=True)
-    admin.share("/public", public=True, listing=False)
+    admin.shares.create("/public", public=True, listing=False)
     log_in(raftfs)
-    admin.person_revoke(person)
+    admin.admin.tokens.revoke_person(person)
     with Client() as client:
         assert client.read("/public/hidden/file") == b"for all"
-        for call in (client.exists, client.list, client.history, client.remove):
+        for call in (client.exists, client.list, client.history.list, client.remove):
             with pytest.raises(errors.Unauthorized, match=SESSION_ENDED):
                 call("/public/hidden")
-    admin.unshare("/public")
+    admin.shares.delete("/public")
 
 
 def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
@@ -287,11 +287,11 @@ def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
         async with MountClient() as client:
             transport, target = client._transport, "/v1/files/team/file"
             async with asyncio.timeout(60):
-                while transport._leader_connection() is None:
+                while not transport.can_start_write(0):
                     await client.read("/team/file")
             await asyncio.to_thread(log_in, raftfs)
             pending = transport.start_read("GET", target, None, lambda _: None)
-            await client.whoami()  # switches to the new session
+            await client.auth.whoami()  # switches to the new session
             return await transport.send(Request("GET", target, pending=pending), read_response)
 
     log_in(raftfs)
@@ -301,19 +301,19 @@ def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
 def test_shares_and_tokens_of_a_person_are_revoked_only_on_request(
     raftfs: Raftfs, cluster: LocalCluster, admin: Client, person: str
 ) -> None:
-    admin.binding_set("company", "company", "groups", "staff", ["admin:/"])
+    admin.admin.bindings.create("company", "company", "groups", "staff", ["admin:/"])
     log_in(raftfs)
     assert [raftfs("token", "create", "service").code, raftfs("share", "/team/file").code] == [0, 0]
     for options, left in (((), (1, True)), (("--shares",), (0, True)), (("--tokens",), (0, False))):
         assert raftfs("token", "revoke", "--person", person, as_admin(cluster), *options).code == 0
-        assert (len(admin.shares()), "service" in {one.name for one in admin.token_list()}) == left
+        assert (len(admin.shares.list()), "service" in {one.name for one in admin.admin.tokens.list()}) == left
 
 
 # Workloads
 
 
 def sessions_of(admin: Client, person: str) -> list[str]:
-    return [one.name for one in admin.person_tokens(person)]
+    return [one.name for one in admin.admin.tokens.list_person(person)]
 
 
 def test_workload_renews_its_session_with_the_rotated_jwt(
@@ -324,14 +324,14 @@ def test_workload_renews_its_session_with_the_rotated_jwt(
     with Client(jwt="@jwt") as client, closing(client.watch("/team", since=admin.revision())) as events:
         client.append("/team/log", b"1")
         assert next(events).changes[0].path == "/team/log"
-        admin.person_revoke(person)
+        admin.admin.tokens.revoke_person(person)
         file.write_text(issuer.jwt(exp=1))
         with pytest.raises(errors.JwtExpired) as caught:
             client.append("/team/log", b"x")
         assert caught.value.outcome == "not_applied"
         file.write_text(issuer.jwt())
         client.append("/team/log", b"2")
-        admin.person_revoke(person)
+        admin.admin.tokens.revoke_person(person)
         client.write("/team/large", large)
         assert [next(events).changes[0].path for _ in range(2)] == ["/team/log", "/team/large"]
         assert (client.read("/team/log"), client.read("/team/large")) == (b"12", large)
@@ -342,7 +342,7 @@ def leaves_no_session(issuer: Issuer, admin: Client, person: str) -> bool:
     """Closing waits only briefly for the revocation, so a busy machine may need several tries."""
     before = sessions_of(admin, person)
     with Client(jwt=issuer.jwt()) as client:
-        client.whoami()
+        client.auth.whoami()
     return set(sessions_of(admin, person)) <= set(before)
 
 
@@ -386,7 +386,7 @@ def test_mount_renews_its_session(issuer: Issuer, admin: Client, person: str, ho
     with running("mount", "-f", "-o", "jwt=@jwt", ":/team", "mounted") as mount:
         wait_until_mounted(mounted, mount)
         assert (mounted / "file").read_bytes() == b"data"
-        admin.person_revoke(person)
+        admin.admin.tokens.revoke_person(person)
         (mounted / "from-mount").write_bytes(b"renewed")
         assert admin.read("/team/from-mount") == b"renewed"
         admin.write("/team/file-2", b"watched")
@@ -404,7 +404,7 @@ def test_mount_resumes_after_a_new_login(raftfs: Raftfs, admin: Client, person: 
     (mounted := home / "mounted").mkdir()
     with running("mount", "-f", ":/team", "mounted") as mount:
         wait_until_mounted(mounted, mount)
-        admin.person_revoke(person)
+        admin.admin.tokens.revoke_person(person)
         assert not can_write("while-revoked")
         log_in(raftfs)
         wait_until("the mount to use the new session", can_write)
@@ -492,11 +492,11 @@ def test_recipe_admits_only_release_tags(
     recipe = next(line for line in PAGE.splitlines() if line.startswith(f"$ raftfs binding create {service}-release"))
     created = raftfs(*shlex.split(recipe.replace(f" {service}:", " company:"))[2:], as_admin(cluster))
     assert (created.code, created.err) == (0, "")
-    assert admin.sign_in_with_jwt(issuer.jwt(groups=None, **release)).grants[0].prefix == "/releases"
+    assert admin.auth.login_with_jwt(issuer.jwt(groups=None, **release)).grants[0].prefix == "/releases"
     for other in others:
         with pytest.raises(errors.NoBinding):
-            admin.sign_in_with_jwt(issuer.jwt(groups=None, **release | other))
-    admin.binding_delete(f"{service}-release")
+            admin.auth.login_with_jwt(issuer.jwt(groups=None, **release | other))
+    admin.admin.bindings.delete(f"{service}-release")
 
 
 def test_administrator_sees_why_a_binding_does_not_match(
@@ -505,8 +505,8 @@ def test_administrator_sees_why_a_binding_does_not_match(
     created = raftfs("binding", "create", "any", "company:groups=*", *GRANTS, as_admin(cluster))
     assert "not a wildcard" in created.err
     with pytest.raises(errors.NoBinding):
-        admin.sign_in_with_jwt(issuer.jwt(groups=["/staff", "a\nb"]))
-    admin.binding_delete("any")
+        admin.auth.login_with_jwt(issuer.jwt(groups=["/staff", "a\nb"]))
+    admin.admin.bindings.delete("any")
     header, *claims = raftfs("binding", "rejections", person, as_admin(cluster)).out.splitlines()
     assert f"n1  company  {person} (editor) was authenticated" in header
     assert claims[0] == '  groups = "/staff", "a\\nb"'
@@ -526,8 +526,8 @@ def test_apply_revokes_sessions_only_if_it_changes_their_binding(
     assert raftfs("whoami").code == 0
     assert apply(example.replace("writer:", "reader:")).startswith("binding staff: change")
     assert raftfs("whoami").code == exit_codes.DENIED
-    admin.binding_delete("staff")
-    admin.binding_delete("auditors")
+    admin.admin.bindings.delete("staff")
+    admin.admin.bindings.delete("auditors")
 
 
 def test_apply_rejects_an_unsafe_binding_before_any_change(

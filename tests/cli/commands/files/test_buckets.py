@@ -13,7 +13,7 @@ from raftfs_cli.arguments.completion import complete_bucket_name
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import INTERRUPTED
 from tests.cli.conftest import Raftfs
-from tests.cli.terminal.test_confirmation import QUESTION, terminal
+from tests.cli.terminal.typed_answers import QUESTION, terminal
 from tests.support.releases import extract_release
 
 

@@ -33,7 +33,7 @@ def test_lease_run_holds_the_lease_exclusively_while_the_command_runs(raftfs: Ra
     assert "holds the lease /nightly" in done.err
     assert raftfs("lease", "list").out == ""
     with cluster.client() as fs:
-        assert fs.lease_acquire("nightly").token > lease["token"]
+        assert fs.leases.acquire("nightly").token > lease["token"]
     assert raftfs("lease", "release", "nightly").out == "released nightly\n"
 
 
@@ -71,7 +71,7 @@ def test_losing_the_lease_terminates_the_command_and_its_descendants(home: Path,
     with start_process([*raftfs_command(), "lease", "run", "lost", "--", "sh", "-c", script]) as running:
         family = [Process.find(int(line)) for line in read_until_ready(running.stdout)]
         with cluster.client() as fs:
-            fs.lease_release("lost")
+            fs.leases.release("lost")
         out, err = running.communicate(timeout=60)
     assert running.returncode == exit_codes.CONFLICT
     assert "the lease /lost was lost, so sh and its child processes were terminated" in err

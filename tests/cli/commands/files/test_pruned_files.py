@@ -68,8 +68,8 @@ def test_listings_show_the_rest(raftfs: Raftfs, revision: int, command: str, sho
 def test_a_pruned_file_that_is_not_asked_for_is_no_error(raftfs: Raftfs, cluster: LocalCluster, revision: int) -> None:
     assert raftfs("cat", "/d/a*", "--revision", str(revision)).out == "old"
     with connect(cluster.url) as fs:
-        assert 0 < fs.revision_at(fs.stat("/d/a", revision=revision).modified) <= revision
-        assert fs.sync_get("/d", "copy", revision=revision, exclude=["busy"]).added == [*OLD]
+        assert 0 < fs.history.revision_at(fs.stat("/d/a", revision=revision).modified) <= revision
+        assert fs.sync.get("/d", "copy", revision=revision, exclude=["busy"]).added == [*OLD]
 
 
 def test_copies_have_the_rest(raftfs: Raftfs, cluster: LocalCluster, home: Path, revision: int) -> None:
@@ -93,10 +93,10 @@ def test_sync_deletes_nothing(cluster: LocalCluster, home: Path, revision: int) 
             (home / name).write_bytes(content)
             fs.write(f"/synced/{name}", content, parents=True)
         with pytest.raises(Pruned, match="1 path could not be read: /d/busy"):
-            fs.sync_get("/d", home, revision=revision, delete=True, max_delete=100)
+            fs.sync.get("/d", home, revision=revision, delete=True, max_delete=100)
         assert files_in(home) == OLD | kept
         missing = []
-        done = fs.sync_copy(
+        done = fs.sync.copy(
             "/d",
             "/synced",
             revision=revision,

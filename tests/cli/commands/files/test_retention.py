@@ -20,7 +20,7 @@ from tests.cli.conftest import Raftfs
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
-        while fs.cluster_status().format != FORMAT_VERSION:
+        while fs.admin.cluster.status().format != FORMAT_VERSION:
             pass
         yield cluster
 

@@ -25,7 +25,7 @@ def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: 
             client.write(f"/logs/{name}", b"12345", parents=True)
         assert raftfs("rule", "set", "/logs", "--prefix", "app/", "--expire", "1s").code == 0
         assert raftfs("rule", "set", "/logs", "--history", "36h", "--keep", "2", "--larger-than", "1M").code == 0
-        while client.exists("/logs/app") or client.lifecycle("/logs").last_pass is None:
+        while client.exists("/logs/app") or client.admin.lifecycle.show("/logs").last_pass is None:
             time.sleep(0.1)
         assert client.exists("/logs/index")
     listed = raftfs("rule", "list", "/logs/app").out.splitlines()
@@ -64,13 +64,13 @@ def test_enable_enables_the_named_rules_or_all(cluster: LocalCluster, raftfs: Ra
     with cluster.client() as client:
         client.mkdir("/restored")
         assert raftfs("rule", "enable", "/restored").code == 3
-        client.set_lifecycle(
+        client.admin.lifecycle.set(
             "/restored", [lifecycle.LifecycleRule(id=name, enabled=False, expire_s=3600) for name in "ab"]
         )
         for ids, code, expected in ((["a", "typo"], 3, [False, False]), (["b"], 0, [False, True]), ([], 0, [True] * 2)):
             assert raftfs("rule", "enable", "/restored", *ids).code == code
-            assert [rule.enabled for rule in client.lifecycle("/restored").rules] == expected
-        client.set_lifecycle("/restored", [])
+            assert [rule.enabled for rule in client.admin.lifecycle.show("/restored").rules] == expected
+        client.admin.lifecycle.set("/restored", [])
 
 
 def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
@@ -97,7 +97,7 @@ def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster,
     with cluster.client() as client:
         for path in directories:
             client.mkdir(path, parents=True)
-            client.set_lifecycle(path, [lifecycle.LifecycleRule(id="all", expire_at_ms=0)])
+            client.admin.lifecycle.set(path, [lifecycle.LifecycleRule(id="all", expire_at_ms=0)])
         assert json.loads(raftfs("rule", "pause", "/paused", "--json").out) == {"paused": directories}
         client.write("/paused/b/due", b"12345")
 
@@ -109,12 +109,12 @@ def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster,
         assert raftfs("rule", "resume", "/pasued").code == 3
         assert raftfs("rule", "resume", "").code == 2
         assert raftfs("rule", "resume", "/paused/a").out.count("Resumed") == 2
-        assert [client.lifecycle(path).paused for path in directories] == [False, False, True]
+        assert [client.admin.lifecycle.show(path).paused for path in directories] == [False, False, True]
 
         assert raftfs("rule", "resume").out == "Resumed the rules of /paused/b\n"
         assert raftfs("rule", "resume").out == "No lifecycle rules are paused at or below /\n"
 
-        client.pause_lifecycle("/paused/a")
+        client.admin.lifecycle.pause("/paused/a")
         assert raftfs("rule", "enable", "/paused/a").code == 0
-        assert not client.lifecycle("/paused/a").paused
+        assert not client.admin.lifecycle.show("/paused/a").paused
         client.remove("/paused", recursive=True)

@@ -8,7 +8,7 @@ import pytest
 
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 
 pytestmark = pytest.mark.cluster
 

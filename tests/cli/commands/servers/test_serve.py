@@ -109,9 +109,9 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
     assert not store.is_healthy()
     assert store.announced_s3_url() == "https://s3.example.org"
     with Client(store.url, token=store.token) as fs:
-        assert fs.token_list() == [], "the previous key is revoked although the set-up fails"
+        assert fs.admin.tokens.list() == [], "the previous key is revoked although the set-up fails"
         fs.remove("/new")
-        assert [member.url for member in fs.cluster_status().members] == [store.url]
+        assert [member.url for member in fs.admin.cluster.status().members] == [store.url]
     s3 = store.s3("other", "second secret")
     assert bucket_names(s3) == ["logs", "new", "uploads"]
     assert s3.get_object(Bucket="uploads", Key="a")["Body"].read() == b"kept"

@@ -41,7 +41,7 @@ class SyncPair:
     state: Path
 
     def sync(self, **options: Any) -> BothSummary:
-        return self.fs.sync_both(self.here, self.top, **options)
+        return self.fs.sync.both(self.here, self.top, **options)
 
     def write_and_sync(self, files: Mapping[str, str]) -> None:
         write(self.here, files)

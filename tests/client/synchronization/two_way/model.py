@@ -237,7 +237,7 @@ class SyncModel:
         return result
 
     def _forge_bookmark(self, home: Path) -> None:
-        now = self._store.client.bookmark()
+        now = self._store.client.history.bookmark()
         for path in (home / "state" / "raftfs" / "syncs").glob("?" * 64):
             record = msgspec.msgpack.decode(path.read_bytes()) | {"revision": now.revision, "timeline": now.timeline}
             path.write_bytes(msgspec.msgpack.encode(record))

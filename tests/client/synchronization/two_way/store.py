@@ -60,9 +60,9 @@ class RestorableStore:
 
     def prune(self) -> None:
         """Delete all history up to now."""
-        self.client.cluster_configure({"history_age_s": 0})
+        self.client.admin.cluster.set_settings({"history_age_s": 0})
         self._thread.run(self._node.service.retention.prune_history())
-        self.client.cluster_configure({"history_age_s": None})
+        self.client.admin.cluster.set_settings({"history_age_s": None})
 
     def advance_to_revision(self, revision: int) -> None:
         """Write unrelated files until the store has reached a revision."""

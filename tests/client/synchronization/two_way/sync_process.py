@@ -77,7 +77,7 @@ async def _sync(request: dict[str, Any]) -> dict[str, Any]:
         _install_interrupt_hook(request)
     async with AsyncClient(request["url"], deadline_s=120) as client:
         try:
-            done = await client.sync_both(f"{request['home']}/folder", request["top"], **request["options"])
+            done = await client.sync.both(f"{request['home']}/folder", request["top"], **request["options"])
         except errors.Diverged:
             return {"outcome": "diverged"}
         except errors.RaftfsError as error:

@@ -128,18 +128,18 @@ def test_one_way_delete_is_rejected_if_the_source_has_only_stray_files(pair: Syn
     fs, bare = pair.fs, pair.here.with_name("bare")
     pair.write_and_sync(numbered_files(count) | {".DS_Store": ""})
     write(bare, {stray: ""})
-    fs.sync_put(bare, f"{pair.top}-bare")
+    fs.sync.put(bare, f"{pair.top}-bare")
     for sync, source, target in (
-        (fs.sync_put, bare, pair.top),
-        (fs.sync_get, f"{pair.top}-bare", pair.here),
-        (fs.sync_copy, f"{pair.top}-bare", pair.top),
+        (fs.sync.put, bare, pair.top),
+        (fs.sync.get, f"{pair.top}-bare", pair.here),
+        (fs.sync.copy, f"{pair.top}-bare", pair.top),
     ):
         with pytest.raises(errors.InvalidRequest, match="not mounted"):
             sync(source, target, delete=True)
         planned = sync(source, target, delete=True, dry_run=True)
         assert (planned.removed, "0" in planned.kept, "not mounted" in planned.refusal) == ([], True, True)
     assert read(pair.here) == pair.read_remote() == numbered_files(count) | {".DS_Store": ""}
-    fs.sync_put(bare, pair.top, delete=True, max_delete=100)
+    fs.sync.put(bare, pair.top, delete=True, max_delete=100)
     assert pair.read_remote() == {stray: ""}
 
 
@@ -147,8 +147,8 @@ def test_one_way_sync_has_a_percentage_limit_only_with_max_delete(pair: SyncPair
     pair.write_and_sync(numbered_files(20, "old/") | {"index": "index"})
     shutil.rmtree(pair.here / "old")
     with pytest.raises(errors.InvalidRequest, match="20 of 21 files"):
-        pair.fs.sync_put(pair.here, pair.top, delete=True, max_delete=50)
-    pair.fs.sync_put(pair.here, pair.top, delete=True)
+        pair.fs.sync.put(pair.here, pair.top, delete=True, max_delete=50)
+    pair.fs.sync.put(pair.here, pair.top, delete=True)
     assert pair.read_remote() == {"index": "index"}
 
 

@@ -136,7 +136,7 @@ def test_rollback_during_a_run_is_detected_and_loses_no_uploads(
             store.advance_to_revision(revision + 1 if has_grown else 0)
 
     with Client(store.url, deadline_s=120) as other, pytest.raises(errors.Diverged, match="Run it again"):
-        other.sync_both(pair.here, pair.top, progress=roll_back_once_sent)
+        other.sync.both(pair.here, pair.top, progress=roll_back_once_sent)
     assert pair.sync().diverged
     assert sorted(read(pair.here).values()) == sorted(pair.read_remote().values()) == ["draft", "final", "new"]
 
@@ -157,7 +157,7 @@ def test_new_store_with_the_same_cluster_id_is_treated_as_diverged(pair: SyncPai
     with RestorableStore(tmp_path / "second") as second:
         second.client.write(f"{pair.top}/0", b"of another store", parents=True)
         second.advance_to_revision(min(pair.fs.revision() + 1, 200))
-        assert second.client.sync_both(pair.here, pair.top).diverged
+        assert second.client.sync.both(pair.here, pair.top).diverged
     assert sorted(read(pair.here).values()) == ["of another store", *numbered_files(3).values()]
 
 

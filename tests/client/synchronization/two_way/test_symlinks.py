@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -72,7 +73,7 @@ def test_downloads_are_deferred_if_their_directory_becomes_a_symlink_mid_run(pai
 
 def test_one_way_sync_preserves_symlinks_if_no_content_differs(pair: SyncPair, outside: Path) -> None:
     pair.fs.set_metadata(f"{pair.top}/dir/a", {"mode": "0100755"})
-    assert pair.fs.sync_get(pair.top, pair.here, delete=True).unchanged == 4
+    assert pair.fs.sync.get(pair.top, pair.here, delete=True).unchanged == 4
     assert (pair.here / "dir").is_symlink()
     assert not (outside / "dir" / "a").stat().st_mode & 0o111
 
@@ -82,7 +83,7 @@ def test_one_way_sync_with_delete_replaces_a_symlink_to_a_directory(pair: SyncPa
     if name in ("dir/deep", "dir/a/below"):  # a file replaces a directory, or the reverse
         pair.remove_remote(name.removesuffix("/below"))
     pair.write_remote(name, "changed")
-    assert pair.fs.sync_get(pair.top, pair.here, delete=True).removed == ["dir"]
+    assert pair.fs.sync.get(pair.top, pair.here, delete=True).removed == ["dir"]
     assert (read(pair.here), read(outside)) == (pair.read_remote(), OUTSIDE)
 
 
@@ -91,19 +92,19 @@ def test_one_way_sync_with_delete_replaces_symlinks_to_files(pair: SyncPair, out
     (pair.here / "dangling").symlink_to(outside / "missing")
     pair.write_remote("file", "changed")
     pair.write_remote("dangling", "new")
-    pair.fs.sync_get(pair.top, pair.here, delete=True)
+    pair.fs.sync.get(pair.top, pair.here, delete=True)
     assert (read(pair.here), read(outside)) == (pair.read_remote(), OUTSIDE)
 
 
-@pytest.mark.parametrize("call", ["sync_get", "get_tree"])
+@pytest.mark.parametrize("call", ["sync.get", "get_tree"])
 def test_downloads_without_delete_write_through_symlinks(pair: SyncPair, outside: Path, call: str) -> None:
     """This matches ``cp``, and existing programs rely on it when their destination links to a larger disk."""
     pair.write_remote("file", "changed")
     pair.write_remote("dir/new", "new")
     pair.remove_remote("dir/deep")
-    getattr(pair.fs, call)(pair.top, pair.here)
+    attrgetter(call)(pair.fs)(pair.top, pair.here)
     assert read(outside) == OUTSIDE | {"file": "changed", "dir/new": "new"}
     pair.write_remote("dir/deep", "a file in the place of a directory")
     with pytest.raises((errors.Conflict, OSError)):
-        getattr(pair.fs, call)(pair.top, pair.here)
+        attrgetter(call)(pair.fs)(pair.top, pair.here)
     assert read(outside)["dir/deep/b"] == "b"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -43,8 +44,8 @@ def test_state_directory_inside_the_sync_root_is_not_synced(pair: SyncPair, monk
     monkeypatch.setenv("XDG_STATE_HOME", str(pair.here / "[state]"))
     trash = fill_trash(pair)
     pair.sync(exclude=["+ *"])
-    pair.fs.sync_put(pair.here, pair.top)
-    pair.fs.sync_get(pair.top, pair.here, delete=True)
+    pair.fs.sync.put(pair.here, pair.top)
+    pair.fs.sync.get(pair.top, pair.here, delete=True)
     assert (pair.read_remote(), len(read(trash))) == ({"dir/replaced": "new", "stays": "stays"}, 2)
 
 
@@ -79,14 +80,14 @@ def test_trash_expiry_does_not_follow_symlinks(pair: SyncPair, tmp_path: Path) -
     assert len(read(tmp_path / "outside")) == 1
 
 
-@pytest.mark.parametrize("call", ["sync_both", "sync_get", "get_tree"])
+@pytest.mark.parametrize("call", ["sync.both", "sync.get", "get_tree"])
 def test_abandoned_downloads_are_removed_and_active_ones_are_preserved(pair: SyncPair, call: str) -> None:
     pair.write_and_sync({"dir/a": "a"})
     write(pair.here, {"dir/.a.0123456789ab.part": "", ".big.sync.part": "", ".mine.part": "of the user"})
     live = open_download_target(pair.here / "dir" / "b")
     with live.file:
-        pair.fs.sync_put(pair.here, pair.top)
-        pair.sync() if call == "sync_both" else getattr(pair.fs, call)(pair.top, pair.here)
+        pair.fs.sync.put(pair.here, pair.top)
+        pair.sync() if call == "sync.both" else attrgetter(call)(pair.fs)(pair.top, pair.here)
     live.finish()
     assert sorted(read(pair.here)) == [".mine.part", "dir/a", "dir/b"]
     assert sorted(pair.read_remote()) == [".mine.part", "dir/a"]

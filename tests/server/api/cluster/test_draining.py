@@ -15,7 +15,7 @@ from raftfs.server.state.commands import SetPlacement
 
 async def _under_replicated_slots(client: AsyncClient, http: aiohttp.ClientSession, url: str) -> int:
     """Return the count from the cluster status, after checking that the metric agrees."""
-    found = (await client.cluster_status()).slots_short
+    found = (await client.admin.cluster.status()).slots_short
     async with http.get(f"{url}/metrics") as response:
         assert f"raftfs_slots_short {float(found)}" in await response.text()
     return found
@@ -35,10 +35,10 @@ async def test_member_must_be_drained_before_removal(tmp_path: Path, http: aioht
         await backfill("n1", "n2", "n3")
         assert await _under_replicated_slots(client, http, cluster.urls[0]) == 100
         with pytest.raises(Conflict, match="raftfs cluster place --without n4"):
-            await client.cluster_remove("n4")
+            await client.admin.cluster.remove("n4")
         await propose(SetPlacement(1, 3, [rest] * 256, ["n4"]))
         await backfill(*rest)
-        assert [member.id for member in (await client.cluster_status()).members if member.leaving] == ["n4"]
+        assert [member.id for member in (await client.admin.cluster.status()).members if member.leaving] == ["n4"]
         assert await _under_replicated_slots(client, http, cluster.urls[0]) == 0
-        await client.cluster_remove("n4")
-        assert [member.id for member in (await client.cluster_status()).members] == rest
+        await client.admin.cluster.remove("n4")
+        assert [member.id for member in (await client.admin.cluster.status()).members] == rest

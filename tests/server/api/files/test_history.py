@@ -74,14 +74,14 @@ async def test_format_4_has_no_schedule_locks_or_restore(tmp_path: Path) -> None
     async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls[0]) as client:
         await client.write("/f", b"x")
         for call in (
-            client.cluster_configure({"snapshot_every_s": 86400}),
-            client.snapshot_create("s", expires_s=60, locked=True),
-            client.restore("/", revision=0),
+            client.admin.cluster.set_settings({"snapshot_every_s": 86400}),
+            client.snapshots.create("s", expires_s=60, locked=True),
+            client.snapshots.restore("/", revision=0),
         ):
             with pytest.raises(UpgradeUnfinished):
                 await call
-        assert (await client.cluster_configure({"history_versions": 3})).snapshot_every_s is None
-        assert (await client.snapshot_create("s", expires_s=60)).revision == 1
+        assert (await client.admin.cluster.set_settings({"history_versions": 3})).snapshot_every_s is None
+        assert (await client.snapshots.create("s", expires_s=60)).revision == 1
 
 
 async def test_snapshot_protects_its_revision_from_pruning(api: ApiDriver, cluster: InProcessCluster) -> None:

@@ -9,7 +9,6 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient, LifecycleRule, errors, limits
-from raftfs.client import Transaction
 from raftfs.client.doctor import diagnose
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.state import lifecycle_records
@@ -24,37 +23,36 @@ async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str)
     many = [LifecycleRule(id=str(number)) for number in range(limits.LIFECYCLE_RULES_MAX)]
     async with AsyncClient(url) as client:
         await client.mkdir("/a b?")
-        assert (await client.lifecycle("/a b?")).version == 0
-        first = await client.set_lifecycle("/a b?", [rule], if_version=0)
-        assert (first.rules, first) == ([rule], await client.lifecycle("/a b?"))
+        assert (await client.admin.lifecycle.show("/a b?")).version == 0
+        first = await client.admin.lifecycle.set("/a b?", [rule], if_version=0)
+        assert (first.rules, first) == ([rule], await client.admin.lifecycle.show("/a b?"))
         with pytest.raises(errors.PreconditionFailed):
-            await client.set_lifecycle("/a b?", [], if_version=0)
+            await client.admin.lifecycle.set("/a b?", [], if_version=0)
         with pytest.raises(errors.NotFound):
-            await client.lifecycle("/typo")
-        await client.set_lifecycle("/", many)
-        assert [one.rules for one in await client.lifecycle_list()] == [many, [rule]]
-        assert (await client.set_lifecycle("/a b?", [], if_version=first.version)).version == 0
+            await client.admin.lifecycle.show("/typo")
+        await client.admin.lifecycle.set("/", many)
+        assert [one.rules for one in await client.admin.lifecycle.list()] == [many, [rule]]
+        assert (await client.admin.lifecycle.set("/a b?", [], if_version=first.version)).version == 0
 
 
 async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
     count, rules = limits.LIFECYCLE_PAGE_FILES_MAX + 2, [LifecycleRule(id="all", expire_at_ms=0)]
     async with AsyncClient(url) as client:
         for half in "ab":
-            transaction = Transaction()
-            for number in range(count // 2):
-                transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
-            await client.commit(transaction)
-        found = await client.lifecycle_preview("/logs", rules)
+            async with client.transaction() as transaction:
+                for number in range(count // 2):
+                    transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
+        found = await client.admin.lifecycle.preview("/logs", rules)
         assert (found.files, found.file_bytes, found.examples[0], found.next) == (count, 2 * count, "/logs/a0000", None)
-        assert (await client.lifecycle_preview("/logs", rules, pages_max=1)).next is not None
-        assert ((await client.quota("/logs")).files, await client.lifecycle_list()) == (count, [])
+        assert (await client.admin.lifecycle.preview("/logs", rules, pages_max=1)).next is not None
+        assert ((await client.admin.quotas.show("/logs")).files, await client.admin.lifecycle.list()) == (count, [])
 
 
 async def test_format_4_has_no_rules_and_accepts_none(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls[0]) as client:
-        assert ((await client.lifecycle("/")).rules, await client.lifecycle_list()) == ([], [])
+        assert ((await client.admin.lifecycle.show("/")).rules, await client.admin.lifecycle.list()) == ([], [])
         await cluster.nodes["n1"].service.lifecycle.run_round()
-        for call in (client.set_lifecycle, client.lifecycle_preview):
+        for call in (client.admin.lifecycle.set, client.admin.lifecycle.preview):
             with pytest.raises(errors.UpgradeUnfinished):
                 await call("/", [LifecycleRule(id="all", expire_s=1)])
 
@@ -66,7 +64,7 @@ async def test_overdue_pass_is_reported_until_it_has_run(tmp_path: Path) -> None
             async with aiohttp.request("GET", f"{cluster.urls[0]}/metrics") as response:
                 metrics = await response.text()
             return [
-                (await client.lifecycle("/")).overdue_s > 0,
+                (await client.admin.lifecycle.show("/")).overdue_s > 0,
                 float(metrics.partition("\nraftfs_lifecycle_overdue_seconds ")[2].split()[0]) > 0,
                 "lifecycle" in {one.about for one in (await diagnose(client)).findings},
             ]

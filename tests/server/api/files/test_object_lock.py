@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, ObjectLock, ObjectLockRequest, Slice, errors, limits
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.credentials import Credentials
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
@@ -63,18 +64,18 @@ async def test_lock_survives_forwarding_to_the_leader(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=3) as cluster, AsyncClient(cluster.urls[1], direct=False) as client:
         assert not cluster.nodes["n2"].service.cluster.is_leader
         await client.mkdir("/worm")
-        await client.set_object_lock_config("/worm")
+        await client.admin.retention.enable("/worm")
         for data in (b"x", iter([LARGE])):
             await client.write("/worm/f", data, object_lock=ASKED)
-        assert [one.object_lock for one in (await client.history("/worm/f")).versions] == [LOCK, LOCK]
+        assert [one.object_lock for one in (await client.history.list("/worm/f")).versions] == [LOCK, LOCK]
 
 
 async def test_format_4_rejects_locks_but_accepts_a_needless_bypass(tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls) as client:
         file = await client.write("/worm/f", LARGE, parents=True)
         for call in (
-            client.set_object_lock_config("/worm"),
-            client.set_legal_hold("/worm/f", True),
+            client.admin.retention.enable("/worm"),
+            client.admin.retention.hold("/worm/f", True),
             client.write("/worm/g", b"x", object_lock=ASKED),
             client.write("/worm/g", LARGE, object_lock=ASKED),
             client.copy("/worm/f", "/worm/g", object_lock=ASKED),
@@ -82,21 +83,23 @@ async def test_format_4_rejects_locks_but_accepts_a_needless_bypass(tmp_path: Pa
         ):
             with pytest.raises(errors.UpgradeUnfinished):
                 await call
-        assert (await client.object_lock_configs(), (await client.locked_versions()).versions) == ([], [])
-        assert (await client.forget("/worm/f", file.revision, bypass_governance=True)).versions == [file.revision]
+        assert (await client.admin.retention.show_all(), (await client.admin.retention.list()).versions) == ([], [])
+        assert (await client.history.delete("/worm/f", file.revision, bypass_governance=True)).versions == [
+            file.revision
+        ]
 
 
 async def test_governance_data_can_be_deleted_on_a_full_disk(client: AsyncClient, cluster: InProcessCluster) -> None:
-    await client.set_object_lock_config("/worm", "governance", days=1)
+    await client.admin.retention.enable("/worm", "governance", days=1)
     file = await client.write("/worm/f", b"x", object_lock=ObjectLockRequest(legal_hold=True))
     node = cluster.nodes["n1"]
     node.volume.free_bytes = 0
     node.service.context.space.measure()
     with pytest.raises(errors.StorageFull):
         await client.write("/worm/g", b"x")
-    await client.set_object_lock_config("/worm")
-    await client.set_legal_hold("/worm/f", False)
-    assert (await client.forget("/worm/f", file.revision, bypass_governance=True)).versions == [file.revision]
+    await client.admin.retention.enable("/worm")
+    await client.admin.retention.hold("/worm/f", False)
+    assert (await client.history.delete("/worm/f", file.revision, bypass_governance=True)).versions == [file.revision]
 
 
 async def test_resumable_upload_gets_the_lock_that_it_was_started_with(client: AsyncClient, api: ApiDriver) -> None:
@@ -127,14 +130,15 @@ async def test_write_with_an_invalid_retention_stores_nothing(client: AsyncClien
 async def test_reads_report_the_lock_of_their_version_except_to_the_public(client: AsyncClient, url: str) -> None:
     old = await client.write("/worm/f", b"old", object_lock=ASKED)
     await client.write("/worm/f", b"new")
-    assert [one.object_lock for one in (await client.history("/worm/f")).versions] == [None, LOCK]
+    assert [one.object_lock for one in (await client.history.list("/worm/f")).versions] == [None, LOCK]
     assert (await client.stat("/worm/f", revision=old.revision)).object_lock == LOCK
-    await client.set_legal_hold("/worm/f", True)
+    await client.admin.retention.hold("/worm/f", True)
     assert "object_lock" in (await client.stat("/worm/f")).model_dump()
     assert "object_lock" not in (await client.list_page("/worm")).entries[0].model_dump()
-    await client.share("/worm", public=True)
-    for kind, expected in ((GatewayClient, ObjectLock(legal_hold=True)), (AnonymousClient, None)):
-        async with kind(url) as reader:
+    await client.shares.create("/worm", public=True)
+    for is_public, expected in ((False, ObjectLock(legal_hold=True)), (True, None)):
+        async with GatewayClient(url) as gateway:
+            reader = gateway.acting_as(Credentials(is_public=is_public))
             for _ in range(20):  # the client then switches to a multiplexed connection
                 entry, download = await reader.open_file_download("/worm/f")
                 assert await download.read_all() == b"new"
@@ -144,19 +148,19 @@ async def test_reads_report_the_lock_of_their_version_except_to_the_public(clien
 async def test_locked_versions_are_listed_page_by_page(client: AsyncClient) -> None:
     written = [await client.write(path, b"x", object_lock=ASKED) for path in ("/worm/a", "/worm/a", "/worm/ä &?")]
     await client.remove("/worm/a")
-    first = await client.locked_versions("/worm", limit=2)
-    second = await client.locked_versions("/worm", limit=2, cursor=first.next)
+    first = await client.admin.retention.list("/worm", limit=2)
+    second = await client.admin.retention.list("/worm", limit=2, cursor=first.next)
     found = [(one.path, one.revision, one.object_lock) for one in first.versions + second.versions]
     assert (found, second.next) == ([(one.path, one.revision, LOCK) for one in written], None)
 
 
 async def test_retention_days_max_limits_every_retention(client: AsyncClient) -> None:
-    assert (await client.cluster_configure({"retention_days_max": 30})).retention_days_max == 30
-    await client.set_object_lock_config("/worm", "compliance", days=30)
+    assert (await client.admin.cluster.set_settings({"retention_days_max": 30})).retention_days_max == 30
+    await client.admin.retention.enable("/worm", "compliance", days=30)
     await client.write("/worm/f", b"x")
     for call in (
-        client.set_object_lock_config("/worm", "compliance", years=1),
-        client.set_retention("/worm/f", "compliance", UNTIL_MS),
+        client.admin.retention.enable("/worm", "compliance", years=1),
+        client.admin.retention.set("/worm/f", "compliance", UNTIL_MS),
         client.write("/worm/f", b"x", object_lock=ASKED),
     ):
         with pytest.raises(errors.InvalidRequest, match="retention_days_max"):

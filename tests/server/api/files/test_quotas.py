@@ -20,4 +20,4 @@ async def test_quotas_are_listed_page_by_page(api: ApiDriver, url: str) -> None:
     assert (status, [one["path"] for one in page["quotas"]], page["next"]) == (200, ["/ä <b>"], None)
     assert (await api("GET", "quotas?limit=0"))[0] == 400
     async with AsyncClient(url) as client:
-        assert [one.path for one in await client.quota_list()] == ["/a", "/b", "/ä <b>"]
+        assert [one.path for one in await client.admin.quotas.list()] == ["/a", "/b", "/ä <b>"]

@@ -17,7 +17,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVE_OVERHEAD_ENTRIES
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from tests.server.api.calls import ApiDriver
 from tests.support.three_services import until
@@ -42,7 +42,7 @@ async def client(url: str, api: ApiDriver) -> AsyncIterator[AsyncClient]:
 
 @pytest.fixture
 async def link(client: AsyncClient) -> str:
-    return f"{URL(await client.share('/d')).path}?download"
+    return f"{URL(await client.shares.create('/d')).path}?download"
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
@@ -52,7 +52,7 @@ async def test_revision_is_pinned_until_the_download_ends(
     prune, log = cluster.nodes["n1"].service.retention.prune_history, await client.stat("/d/log")
     async with http.get(cluster.nodes[node].url + link) as download:
         await client.write("/d/log", b"second")
-        await client.forget("/d/log", [log.revision])
+        await client.history.delete("/d/log", [log.revision])
         await client.remove("/d", recursive=True)
         await prune()
         assert (await api("GET", "snapshots"))[1] == {"snapshots": []}
@@ -116,7 +116,7 @@ async def test_idle_open_file_keeps_its_version(cluster: InProcessCluster, clien
 async def test_visitor_of_a_share_cannot_hold_a_revision(
     client: AsyncClient, url: str, http: aiohttp.ClientSession
 ) -> None:
-    await client.share("/d", public=True)
+    await client.shares.create("/d", public=True)
     for query, status in (("public=true", 200), ("public=true&hold=true", 403)):
         async with http.head(f"{url}/v1/files/d/log?{query}") as response:
             assert response.status == status

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 
@@ -16,10 +15,12 @@ from raftfs.copying.replication.target import read_status
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
-from raftfs.models.undo import UndoResult
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
-from tests.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
-from tests.system.security.token_requests import AUTH, ROOT, send
+from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.server.api.files.undo_site import Site, results, site, write_all
+from tests.system.security.token_requests import ROOT, send
+
+__all__ = ["site"]  # a fixture
 
 DAY_MS = 86_400_000
 with_seeds = pytest.mark.parametrize(
@@ -27,41 +28,12 @@ with_seeds = pytest.mark.parametrize(
 )
 
 
-class Site(NamedTuple):
-    cluster: InProcessCluster
-    admin: AsyncClient
-    thief: AsyncClient
-    other: AsyncClient
-
-
-@pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    async with AsyncExitStack() as stack:
-        cluster = await stack.enter_async_context(InProcessCluster(tmp_path, nodes=1, auth=AUTH))
-        clients = [await stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT))]
-        for name in ("thief", "other"):
-            token = await clients[0].token_create(name, ["writer:/", "admin:/d/tree"])  # which gets a quota
-            clients.append(await stack.enter_async_context(AsyncClient(cluster.urls[0], token=token)))
-        yield Site(cluster, *clients)
-
-
-async def write_all(client: AsyncClient, *paths: str, data: bytes = b"") -> int:
-    for path in paths:
-        await client.write(path, data or path.encode(), parents=True)
-    return await client.revision()
-
-
 async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
     for _ in range(count):
-        txn = Transaction()
-        for _ in range(rng.choice([1, 1, 1, 2, 3])):
-            add_random_operation(txn, rng)
         with suppress(*EXPECTED_ERRORS):
-            await client.commit(txn)
-
-
-def results(done: UndoResult) -> dict[str, str]:
-    return {one.path: one.result for one in done.changes}
+            async with client.transaction() as txn:
+                for _ in range(rng.choice([1, 1, 1, 2, 3])):
+                    add_random_operation(txn, rng)
 
 
 async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site: Site) -> None:
@@ -81,7 +53,7 @@ async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site:
     ]
     await write_all(other, *(f"/d/{name}" for name in names))
     await other.set_metadata("/d/mixed", {"kept": "1"})
-    await admin.set_quota("/d/tree/deep", files_max=5)
+    await admin.admin.quotas.set("/d/tree/deep", files_max=5)
     since, good = await admin.revision(), await read_tree(admin)
     untouched = [await admin.stat(f"/d/{name}") for name in ("renamed", "moved/x", "tree/deep/x", "deleted")]
     await write_all(thief, "/d/overwritten", "/d/overwritten", "/d/a\n%é", "/d/mixed/x", "/new/deep/x", data=b"bad")
@@ -95,17 +67,17 @@ async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site:
         await thief.rename(f"/d/{name}", f"/d/{name}.locked")
     bad, before = await read_tree(admin), await admin.revision()
 
-    planned = await admin.undo("thief", since=since, dry_run=True)
-    assert (await admin.revision(), planned.snapshot, await admin.snapshot_list()) == (before, None, [])
-    done = await admin.undo("thief", since=since)
+    planned = await admin.history.undo("thief", since=since, dry_run=True)
+    assert (await admin.revision(), planned.snapshot, await admin.snapshots.list()) == (before, None, [])
+    done = await admin.history.undo("thief", since=since)
     assert results(done) == results(planned)
     assert set(results(done).values()) == {"restored", "removed", "moved"}
     assert await read_tree(admin) == good
     assert [await admin.stat(one.path) for one in untouched] == untouched
-    assert (await admin.quota("/d/tree/deep")).files_max == 5
-    assert [(one.name, one.revision) for one in await admin.snapshot_list()] == [(done.snapshot, before)]
-    assert ((await admin.undo("thief", since=since)).changes, await admin.revision()) == ([], done.revision)
-    await admin.undo("root:root", since=done.started, until=done.revision)
+    assert (await admin.admin.quotas.show("/d/tree/deep")).files_max == 5
+    assert [(one.name, one.revision) for one in await admin.snapshots.list()] == [(done.snapshot, before)]
+    assert ((await admin.history.undo("thief", since=since)).changes, await admin.revision()) == ([], done.revision)
+    await admin.history.undo("root:root", since=done.started, until=done.revision)
     assert await read_tree(admin) == bad
 
 
@@ -118,8 +90,8 @@ async def test_later_changes_of_others_are_conflicts_and_are_left(site: Site) ->
     await write_all(other, "/edited", "/between", "/recreated", "/new/y", "/there/x", data=b"good")
     await other.remove("/deleted")
     await thief.write("/between", b"bad")
-    planned = await admin.undo("thief", since=since, dry_run=True)
-    done = await admin.undo("thief", since=since)
+    planned = await admin.history.undo("thief", since=since, dry_run=True)
+    done = await admin.history.undo("thief", since=since)
     conflicts = {one.path: one.detail for one in done.changes if one.result == "conflict"}
     assert conflicts.keys() == {"/edited", "/deleted", "/between", "/recreated", "/new", "/there", "/there/x"}
     assert conflicts["/edited"].startswith("other changed it afterwards")
@@ -140,14 +112,14 @@ async def test_random_changes_are_undone_despite_an_interruption(site: Site, see
         await change_randomly(thief, rng, 12)
         bad, before = await read_tree(admin), await admin.revision()
         await send(cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", "since": since})
-        done = await admin.undo("thief", since=since)
+        done = await admin.history.undo("thief", since=since)
         assert set(results(done).values()) <= {"restored", "removed", "moved"}, seed
         assert await read_tree(admin) == good, seed
-        assert (await admin.undo("thief", since=since)).changes == [], seed
-        await admin.undo("root:root", since=before)
+        assert (await admin.history.undo("thief", since=since)).changes == [], seed
+        await admin.history.undo("root:root", since=before)
         assert await read_tree(admin) == bad, seed
-        for snapshot in await admin.snapshot_list():
-            await admin.snapshot_delete(snapshot.name)
+        for snapshot in await admin.snapshots.list():
+            await admin.snapshots.delete(snapshot.name)
 
 
 @with_seeds
@@ -159,12 +131,12 @@ async def test_random_changes_of_others_in_between_are_kept(site: Site, seeds: r
             await change_randomly(client, rng, 1)
         tree = await read_tree(admin)
         for path in (path for path in tree if tree[path][0] == "file"):
-            last = (await admin.history(path, limit=1)).versions[0]
+            last = (await admin.history.list(path, limit=1)).versions[0]
             if last.since <= since or (last.moved_by or last.author).name == "other":
                 theirs[path] = tree[path]
-        done = await admin.undo("thief", since=since)
+        done = await admin.history.undo("thief", since=since)
         assert theirs.items() <= (await read_tree(admin)).items(), seed
-        await admin.undo("thief", since=since)
+        await admin.history.undo("thief", since=since)
         assert await admin.revision() == done.revision, seed
 
 
@@ -175,7 +147,7 @@ async def test_a_moved_file_stays_if_it_cannot_be_moved_back(site: Site) -> None
         await thief.rename(source, target, replace=True)
     await write_all(other, "/once", "/twice", "/dir/x", "/over", data=b"new")
     before = await read_tree(admin)
-    done = await admin.undo("thief", since=since)
+    done = await admin.history.undo("thief", since=since)
     assert await read_tree(admin) == before
     assert {one.path: one.detail for one in done.changes}["/2"] == "it was moved from /twice, and cannot be moved back"
 
@@ -194,32 +166,32 @@ async def test_full_disks_allow_an_undo_until_half_of_the_reserve_is_used(site: 
     node.volume.free_bytes = space.reserve_bytes // 3
     space.measure()
     with pytest.raises(errors.StorageFull):
-        await admin.undo("thief", since=since)
+        await admin.history.undo("thief", since=since)
     assert await read_tree(admin) == bad
     node.volume.free_bytes = space.reserve_bytes * 3 // 4
     space.measure()
     with pytest.raises(errors.StorageFull):
         await other.mkdir("/new")
-    await admin.undo("thief", since=since)
+    await admin.history.undo("thief", since=since)
     assert await read_tree(admin) == good
 
 
 async def test_a_misspelled_author_is_rejected_and_a_reused_name_needs_an_unambiguous_range(site: Site) -> None:
     cluster, admin, thief, _ = site
     revoked_at = await write_all(thief, "/bad")
-    await admin.token_revoke("thief")
-    for call in admin.changes_by, admin.undo:
+    await admin.admin.tokens.revoke("thief")
+    for call in admin.history.changes, admin.history.undo:
         with pytest.raises(errors.NotFound, match="unknown author 'theif'"):
             await call("theif", since=0)
         await call("other", since=0)
         await call("thief", since=revoked_at)
     pass_time(cluster, 1000)
-    async with AsyncClient(cluster.urls[0], token=await admin.token_create("thief", ["writer:/"])) as successor:
+    async with AsyncClient(cluster.urls[0], token=await admin.admin.tokens.create("thief", ["writer:/"])) as successor:
         await write_all(successor, "/good")
     with pytest.raises(errors.InvalidRequest, match=f"until revision {revoked_at} for the revoked one"):
-        await admin.undo("thief", since=0)
-    assert results(await admin.undo("thief", since=revoked_at, dry_run=True)) == {"/good": "removed"}
-    assert results(await admin.undo("thief", since=0, until=revoked_at)) == {"/bad": "removed"}
+        await admin.history.undo("thief", since=0)
+    assert results(await admin.history.undo("thief", since=revoked_at, dry_run=True)) == {"/good": "removed"}
+    assert results(await admin.history.undo("thief", since=0, until=revoked_at)) == {"/bad": "removed"}
 
 
 async def replicate(admin: AsyncClient, txn: Transaction, author: Author, time_ms: int, **dates: Any) -> None:
@@ -249,13 +221,13 @@ async def test_replicated_changes_are_skipped_if_they_arrived_late(site: Site) -
     await replicate(admin, txn, author, old)
     skipped = dict.fromkeys(["/old", "/old-but-edited", "/old-edit", "/late-rename", "/there"], "skipped")
     undone = {"/new": "removed", "/new-edit": "restored", "/mode": "restored"}
-    assert results(await admin.undo("ann", since=since)) == skipped | undone
+    assert results(await admin.history.undo("ann", since=since)) == skipped | undone
 
 
 @pytest.mark.deep
 async def test_a_very_deep_tree_is_undone(site: Site) -> None:
     await site.thief.mkdir("/a" * 100, parents=True)
-    await site.admin.undo("thief", since=0)
+    await site.admin.history.undo("thief", since=0)
     assert not await site.admin.exists("/a")
 
 
@@ -270,13 +242,13 @@ async def test_large_changes_are_listed_and_undone_in_pages(site: Site) -> None:
     async with thief.transaction() as txn:
         txn.remove("/d", recursive=True)
         txn.mkdir("/d")
-    first = await admin.changes_by("thief", since=since, limit=1)
-    second = await admin.changes_by("thief", since=since, until=first.next)
+    first = await admin.history.changes("thief", since=since, limit=1)
+    second = await admin.history.changes("thief", since=since, until=first.next)
     listed = [[one.change for event in page.events for one in event.changes] for page in (first, second)]
     assert (listed, second.next) == ([["removed", "created"], ["copied"]], None)
     page = (await send(cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", "since": since})).json
     assert len(page["changes"]) == limits.UNDO_PAGE_PATHS_MAX
-    await admin.undo("thief", since=since)
+    await admin.history.undo("thief", since=since)
     await admin.rmdir("/unrelated")
     assert await read_tree(admin) == good
 
@@ -287,7 +259,7 @@ async def test_a_write_between_the_decision_and_the_commit_is_kept(site: Site) -
     await write_all(thief, "/raced", "/calm", data=b"bad")
     entries = len(cluster.log.entries)
     # The undo's first entry is its snapshot, which follows the decision and precedes the commit.
-    undoing = asyncio.create_task(admin.undo("thief", since=since))
+    undoing = asyncio.create_task(admin.history.undo("thief", since=since))
     while len(cluster.log.entries) == entries and not undoing.done():  # noqa: ASYNC110
         await asyncio.sleep(0)
     await cluster.nodes["n1"].service.proposer.propose(CommitFile("/raced", 4, b"good"))
@@ -305,20 +277,20 @@ def pass_time(cluster: InProcessCluster, duration_ms: int) -> None:
 
 async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> None:
     cluster, admin, thief, other = site
-    await admin.cluster_configure({"history_versions": 2})
+    await admin.admin.cluster.set_settings({"history_versions": 2})
     await write_all(other, "/in-snapshot")
-    await admin.snapshot_create("s")
+    await admin.snapshots.create("s")
     since = await write_all(other, "/purged", "/pruned")
     original = await admin.stat("/purged")
     await write_all(thief, "/purged", *["/pruned", "/in-snapshot", "/new"] * 5, data=b"bad")
-    await thief.forget("/purged", original.revision)
+    await thief.history.delete("/purged", original.revision)
     pass_time(cluster, DAY_MS)
-    done = await admin.undo("thief", since=since)
+    done = await admin.history.undo("thief", since=since)
     assert results(done) == {"/purged": "lost", "/pruned": "lost", "/in-snapshot": "restored", "/new": "removed"}
     assert await admin.read("/in-snapshot") == b"/in-snapshot"
 
     pass_time(cluster, 31 * DAY_MS)
-    late = await admin.undo("thief", since=since)
+    late = await admin.history.undo("thief", since=since)
     assert set(results(late).values()) == {"lost"}
     assert late.changes[0].detail.startswith("the history reaches back only to revision")
 
@@ -327,7 +299,7 @@ async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> No
     marker = Marker(source="a", paths=["/later"], revision=2 * limits.EVENTS_MIN, is_promoted=True)
     jump.marker = MarkerChange(if_match=0, marker=marker)
     await admin.commit(jump)
-    for call in admin.changes_by, admin.undo:
+    for call in admin.history.changes, admin.history.undo:
         with pytest.raises(errors.Pruned, match=r"reaches back only to revision \d+ \(20"):
             await call("thief", since=since)
 
@@ -335,30 +307,29 @@ async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> No
 async def test_object_lock_and_quotas_are_respected(site: Site) -> None:
     _, admin, thief, other = site
     await admin.mkdir("/locked")
-    await admin.set_object_lock_config("/locked", "compliance", days=1)
+    await admin.admin.retention.enable("/locked", "compliance", days=1)
     since = await write_all(other, "/locked/f", "/small/f", "/free")
     await write_all(thief, "/locked/f", "/locked/new", "/small/f", "/free", data=b"x")
-    await admin.set_quota("/small", bytes_max=1)
-    done = await admin.undo("thief", since=since)
+    await admin.admin.quotas.set("/small", bytes_max=1)
+    done = await admin.history.undo("thief", since=since)
     assert results(done) == {
         "/locked/f": "restored",
         "/locked/new": "removed",
         "/small/f": "failed",
         "/free": "restored",
     }
-    assert (await admin.history("/locked/new")).versions[0].object_lock is not None
+    assert (await admin.history.list("/locked/new")).versions[0].object_lock is not None
 
 
 async def test_a_person_is_selected_by_provider_and_subject(site: Site) -> None:
     admin = site.admin
     for subject, name in ("1", "thief"), ("1", "renamed"), ("2", "thief"):
-        txn = Transaction()
-        txn.write(f"/{subject}-{name}", b"")
-        txn.authors[0] = Author(type="person", name=name, provider="corp", subject=subject)
-        await admin.commit(txn)
-    assert (await admin.changes_by("thief", since=0)).events == []
+        async with admin.transaction() as txn:
+            txn.write(f"/{subject}-{name}", b"")
+            txn.authors[0] = Author(type="person", name=name, provider="corp", subject=subject)
+    assert (await admin.history.changes("thief", since=0)).events == []
     for author in ("corp:1", "person:corp:1"):
-        assert results(await admin.undo(author, since="1h", dry_run=True)).keys() == {"/1-thief", "/1-renamed"}
+        assert results(await admin.history.undo(author, since="1h", dry_run=True)).keys() == {"/1-thief", "/1-renamed"}
 
 
 async def test_invalid_requests_and_format_4_are_rejected(site: Site, tmp_path: Path) -> None:
@@ -366,6 +337,6 @@ async def test_invalid_requests_and_format_4_are_rejected(site: Site, tmp_path: 
         assert (await send(site.cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", **body})).status == 400
     assert (await send(site.cluster.urls[0], "GET", "/v1/changes?author=a", ROOT)).status == 400
     async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
-        for call in client.changes_by, client.undo:
+        for call in client.history.changes, client.history.undo:
             with pytest.raises(errors.UpgradeUnfinished):
                 await call("a", since=0)

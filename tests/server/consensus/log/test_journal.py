@@ -16,26 +16,7 @@ from raftfs.errors import CorruptData
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal
-
-
-def open_journal(path: Path, **options: int) -> Journal:
-    return Journal(path / "journal", **options)
-
-
-def fill(journal: Journal, count: int, *, term: int = 1, size: int = 100) -> None:
-    for index in range(journal.last_index + 1, journal.last_index + 1 + count):
-        journal.add(f"{index}/{term} ".encode().ljust(size, b"."), index, term)
-
-
-def contents(journal: Journal) -> list[tuple[int, int, bytes]]:
-    return [
-        (index, journal.term(index), journal.data(index))
-        for index in range(journal.first_index, journal.last_index + 1)
-    ]
-
-
-def segment(path: Path, number: int = 1) -> Path:
-    return segments.segment_path(path / "journal", number)
+from tests.server.consensus.log.journals import contents, fill, open_journal, segment
 
 
 def records_end(path: Path) -> int:

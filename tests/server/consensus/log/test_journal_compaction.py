@@ -12,7 +12,7 @@ from raftfs.errors import CorruptData
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import Journal
-from tests.server.consensus.log.test_journal import contents, fill, open_journal, segment
+from tests.server.consensus.log.journals import contents, fill, open_journal, segment
 
 SEGMENT_BYTES = 1024
 

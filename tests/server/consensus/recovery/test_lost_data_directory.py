@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.server.consensus.recovery.test_recovered_member import RecordingPeer, make_configuration
+from tests.server.consensus.harness.peers import RecordingPeer, make_configuration
 from tests.support.ports import free_address
 from tests.support.three_services import until
 

@@ -9,19 +9,9 @@ import asyncio
 
 import pytest
 
-from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
-from raftfs.server.consensus.transport.peer_port import PeerCallbacks
+from raftfs.server.consensus import Configuration
+from tests.server.consensus.harness.peers import RecordingPeer, make_configuration
 from tests.support.ports import free_address
-
-
-class RecordingPeer:
-    """A node's peer port, which records the members that it connects to or receives messages from."""
-
-    def __init__(self, me: str, uuid: str, members: Configuration, index: int, listen: str) -> None:
-        roster = Roster(me=me, uuid=uuid, configuration=members, index=index)
-        self.roster, self.heard = roster, set[str]()
-        self.port = PeerTransport(roster=roster, cluster_id="c", listen=listen)
-        self.port.on = PeerCallbacks(connected=self.heard.add, message=lambda peer, _message: self.heard.add(peer))
 
 
 async def connect_old_and_recovered(
@@ -44,13 +34,6 @@ async def connect_old_and_recovered(
         for peer in peers:
             await peer.port.stop()
     return peers
-
-
-def make_configuration(*members: tuple[str, str, str, bool]) -> Configuration:
-    """Build a configuration from (name, address, UUID, is voter) tuples."""
-    return Configuration(
-        tuple(MemberRecord(name, at, f"http://{at}", uuid, votes) for name, at, uuid, votes in members)
-    )
 
 
 @pytest.fixture

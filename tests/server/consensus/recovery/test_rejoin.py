@@ -15,9 +15,9 @@ from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.raft_state import RaftContext
 from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinState
-from tests.server.consensus.core.test_random_schedules import ours, quiet, run_raftfs_schedule
-from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
+from tests.server.consensus.core.schedule_runs import ours, quiet, run_raftfs_schedule
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory, Proposal
+from tests.server.consensus.recovery.elections import campaign
 from tests.support.stages import seed_batches
 
 __all__ = ["quiet"]  # an autouse fixture
@@ -110,14 +110,6 @@ def test_schedules_detect_votes_by_rejoining_members(rejoin: type[Rejoin]) -> No
 
 
 # --- votes -----------------------------------------------------------------------------------------------------------
-
-
-def campaign(cluster: GuardedCluster, name: str) -> None:
-    """Let a node campaign after an election timeout: pre-votes, then votes."""
-    cluster.clock.advance(ELECTION_WAIT_S)
-    for _ in range(2):
-        cluster.tick(name)
-        cluster.network.drain()
 
 
 def lose_write_then_request_vote(cluster: GuardedCluster) -> Proposal:

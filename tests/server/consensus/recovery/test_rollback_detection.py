@@ -17,7 +17,7 @@ from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions, is_rolled_back
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
-from tests.server.consensus.recovery.test_rejoin import campaign
+from tests.server.consensus.recovery.elections import campaign
 
 
 class ImagedCluster(GuardedCluster):

@@ -11,7 +11,8 @@ import pytest
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport import clone_detection
-from tests.server.consensus.transport.test_peer_port import retry_until_available, until
+from tests.server.consensus.harness.peers import retry_until_available
+from tests.support.polling import until
 from tests.support.ports import free_address
 
 TransportFactory = Callable[..., Awaitable[PeerTransport]]

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 import struct
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -21,6 +21,8 @@ from raftfs.limits import PEER_FRAME_BYTES_MAX, PEER_REFUSALS_NOTED_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport.compatibility import local_versions
 from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello, PeerTransport, PeerWelcome
+from tests.server.consensus.harness.peers import retry_until_available
+from tests.support.polling import until
 from tests.support.ports import free_address, peer_transport
 
 
@@ -42,12 +44,6 @@ async def transport_pair(
     finally:
         for transport in transports:
             await transport.stop()
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110  # the observed objects set no event
-            await asyncio.sleep(0.01)
 
 
 async def test_messages_arrive_in_order_and_connections_are_reported() -> None:
@@ -99,16 +95,6 @@ async def test_concurrent_requests_carry_megabytes_in_both_directions() -> None:
             )  # type: ignore[misc]
         )
         assert responses == payloads
-
-
-async def retry_until_available(call: Callable[[], Awaitable[bytes]]) -> bytes:
-    """Retry ``call``, because the bulk connection may be established a moment after the Raft connection."""
-    async with asyncio.timeout(20):
-        while True:
-            try:
-                return await call()
-            except errors.Unavailable:
-                await asyncio.sleep(0.01)
 
 
 async def test_handler_error_reaches_the_requester_with_its_class() -> None:

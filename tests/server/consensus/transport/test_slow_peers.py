@@ -21,7 +21,7 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport.compatibility import local_versions
 from raftfs.server.consensus.transport.link_state import OutageTracker
 from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello, PeerTransport
-from tests.server.consensus.transport.test_peer_port import until
+from tests.support.polling import until
 from tests.support.ports import free_address, peer_transport
 from tests.support.slow_network import MBIT, SlowNetwork
 

@@ -12,30 +12,16 @@ import msgspec
 import pytest
 
 from raftfs import limits
-from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkStore, hash_chunk
+from raftfs.server.chunks import FOLDERS, ChunkCorrupt, hash_chunk
 from raftfs.server.service.chunk_replication.backfill_cursor import CURSOR_FILE
 from raftfs.server.service.chunk_replication.missing_chunks import Backlog, SeqRange
 from raftfs.server.state.commands import ChunkRef, CommitFile, UploadBegin, UploadChunk
+from tests.server.service.chunk_replication.counting_store import CountingStore
 from tests.server.service.placed_chunks import set_placement
 from tests.support.corruption import flip_bit_in_place
 from tests.support.three_services import FakeCluster, fake_cluster
 
 CHUNK_LENGTH = 16
-
-
-class CountingStore(ChunkStore):
-    """Counts the directories that are listed, and the files that are looked for."""
-
-    listings = 0
-    lookups = 0
-
-    def digests_in_slot(self, slot: int) -> set[bytes]:
-        self.listings += 1
-        return super().digests_in_slot(slot)
-
-    def has(self, digest: bytes) -> bool:
-        self.lookups += 1
-        return super().has(digest)
 
 
 @pytest.fixture

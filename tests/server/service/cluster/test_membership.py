@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,28 +12,10 @@ import pytest
 from raftfs import limits
 from raftfs.errors import Conflict, InvalidRequest, NotFound, NotLeader, Unavailable
 from raftfs.server.consensus import MemberRecord
+from tests.server.service.cluster.member_changes import addresses, rejection, set_learner
 from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 
 BIG = b"b" * 5_000_000
-
-
-def addresses(name: str) -> tuple[str, str]:
-    return f"{name}.example:1", f"http://{name}.example:2"
-
-
-def set_learner(cluster: FakeCluster, name: str, uuid: str) -> None:
-    """Record a member as a learner with this data directory."""
-    record = MemberRecord(name, *addresses(name), uuid=uuid, voter=False)
-    cluster.log.configuration = cluster.log.configuration.with_member(record)
-
-
-async def rejection(change: Callable[..., Awaitable[None]], name: str) -> str:
-    """Return the reason for which a member cannot be removed or replaced, once the check of all chunks has finished."""
-    while True:
-        with pytest.raises(Unavailable) as caught:
-            await change(name, timeout_s=0.3)
-        if "% done)" not in caught.value.detail and "are verifying" not in caught.value.detail:
-            return caught.value.detail
 
 
 async def test_learner_is_promoted_only_when_it_has_every_chunk(tmp_path: Path) -> None:

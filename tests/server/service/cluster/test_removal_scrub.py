@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import Unavailable
-from tests.server.service.cluster.test_membership import rejection
+from tests.server.service.cluster.member_changes import rejection
 from tests.server.service.placed_chunks import data_in_half, set_placement, store_on
-from tests.server.service.repair.test_content_repair import flip_bit
+from tests.server.service.repair.corrupt_packs import flip_bit
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 

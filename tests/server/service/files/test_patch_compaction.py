@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import CommitFile, Copy, Grant, Patch, PatchFile, SourceFile, Transaction
 from raftfs.server.state.tables.patches import find_patched

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import Caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.state.commands import (
     ChunkRef,
     Command,

@@ -15,7 +15,7 @@ from raftfs.common.disk.space import Space
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.authorization import ALL_PERMISSIONS, Caller
+from raftfs.server.service.caller import ALL_PERMISSIONS, Caller
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import CommitFile, SetSettings
 from tests.support.three_services import FakeCluster, pieces, until

@@ -163,6 +163,58 @@ async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -
     assert three.stores["n3"].has(hash_chunk(data))
 
 
+async def _make_chunk_due(three: FakeCluster, name: str) -> bytes:
+    """Return the data of an unreferenced chunk that the member's next round would delete."""
+    data = bytes(limits.INLINE_BYTES_MAX + 1)
+    three.stores[name].put(hash_chunk(data), data)
+    await three.services[name].collector.run_round()
+    three.clock.advance(GRACE_S + 1)
+    return data
+
+
+async def test_chunk_that_is_committed_after_the_first_barrier_of_a_round_is_kept(three: FakeCluster) -> None:
+    """The leader no longer reports the chunk as undecided, and the collecting node has not applied its command."""
+    data = await _make_chunk_due(three, "n3")
+    barriers = three.log.barriers
+    release = three.log.barrier_release = asyncio.Event()
+    collecting = asyncio.create_task(three.services["n3"].collector.run_round())
+    await until(lambda: three.log.barriers > barriers)
+    await asyncio.sleep(0)  # the barrier catches up, and then waits for its release
+    three.log.barrier_release = None
+    async with three.member_down("n3"):
+        await three.put("/f", data)
+    release.set()
+    await collecting
+    assert three.stores["n3"].has(hash_chunk(data))
+
+
+async def test_nothing_is_collected_without_the_status_of_the_leader(three: FakeCluster) -> None:
+    """Barriers succeed, but only the status lists the undecided chunks."""
+    data = await _make_chunk_due(three, "n3")
+    del three.network.handlers["n1", "status"]
+    with pytest.raises(errors.Unavailable, match="the leader did not report"):
+        await three.services["n3"].collector.run_round()
+    assert three.stores["n3"].has(hash_chunk(data))
+
+
+async def test_untrusted_state_decides_no_deletion_here_or_on_a_peer(three: FakeCluster) -> None:
+    data = await _make_chunk_due(three, "n1")
+    three.leader.context.consensus.rejoin_reason = "its state has diverged"
+    with pytest.raises(errors.Unavailable, match="diverged"):
+        await three.leader.collector.run_round()
+    assert three.stores["n1"].has(hash_chunk(data))
+    with pytest.raises(errors.Unavailable, match="diverged"):
+        await three.network.deliver("n3", "n1", "chunk.referenced", hash_chunk(data)[:1])
+
+
+async def test_list_of_referenced_chunks_for_a_peer_includes_every_committed_one(three: FakeCluster) -> None:
+    data = bytes(limits.INLINE_BYTES_MAX + 1)
+    digest = hash_chunk(data)
+    three.log.slow.add("n2")
+    await three.put("/f", data)
+    assert await three.network.deliver("n3", "n2", "chunk.referenced", digest[:1]) == digest
+
+
 @pytest.mark.parametrize("is_rewritten", [False, True], ids=["in the database", "rewritten into the WAL"])
 async def test_without_verified_reads_a_corrupt_page_deletes_no_chunk(tmp_path: Path, is_rewritten: bool) -> None:
     data = random.Random(1).randbytes(limits.INLINE_BYTES_MAX + 1)

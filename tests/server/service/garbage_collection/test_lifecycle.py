@@ -11,8 +11,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import CommitFile, SetLifecycle, Transaction
 from raftfs.server.state.lifecycle.table import load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
-from tests.server.service.garbage_collection.test_space_reclamation import pack_bytes, set_free_space
-from tests.server.service.test_full_disk import make_disks_full, poll_free_space
+from tests.server.service.disk_space import make_disks_full, pack_bytes, poll_free_space, set_free_space
 from tests.support.three_services import FakeCluster, fake_cluster
 
 SIZE = limits.INLINE_BYTES_MAX

@@ -147,6 +147,7 @@ PLANTED_BUGS = [
 BUGS_BY_NAME = {bug.plant.__name__: bug for bug in PLANTED_BUGS}
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("name", quick_first(6, list(BUGS_BY_NAME)))
 async def test_planted_bug_is_detected(tmp_path: Path, name: str) -> None:
     bug = BUGS_BY_NAME[name]

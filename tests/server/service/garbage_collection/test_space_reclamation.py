@@ -14,8 +14,8 @@ from raftfs.server.service.repair.state_snapshot_installation import install_sta
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import SetSettings
 from raftfs.server.state.files.snapshots import load_read_hold_snapshot_names
-from tests.server.service.repair.test_state_transfer import build_journal
-from tests.server.service.test_full_disk import BIG, make_disks_full, poll_free_space
+from tests.server.service.disk_space import BIG, make_disks_full, pack_bytes, poll_free_space, set_free_space
+from tests.server.service.repair.journals import build_journal
 from tests.support.three_services import GRACE_S, FakeCluster, fake_cluster, until
 
 SIZE = limits.INLINE_BYTES_MAX
@@ -30,17 +30,6 @@ async def prune(three: FakeCluster) -> None:
     await three.leader.proposer.propose(SetSettings({"history_age_s": 0}))
     three.clock.advance(1)
     await three.leader.retention.prune_history()
-
-
-def pack_bytes(three: FakeCluster, name: str) -> int:
-    return sum(path.stat().st_size for path in (three.folder / name / "state.db-packs").iterdir())
-
-
-def set_free_space(three: FakeCluster, free_bytes: int, *names: str) -> None:
-    for name in names:
-        three.volumes[name].set_allocation(three.folder, 0)
-        three.volumes[name].free_bytes = free_bytes
-        three.spaces[name].measure()
 
 
 async def test_full_follower_repacks_without_a_log_entry(tmp_path: Path) -> None:

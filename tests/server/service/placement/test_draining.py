@@ -13,7 +13,7 @@ from raftfs import limits
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.errors import Conflict
 from raftfs.server.consensus import MemberRecord
-from tests.server.service.cluster.test_membership import addresses, rejection, set_learner
+from tests.server.service.cluster.member_changes import addresses, rejection, set_learner
 from tests.server.service.placed_chunks import data_in_half, set_placement, store_on
 from tests.support.three_services import FakeCluster, fake_cluster, until
 

@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.errors import DigestMismatch
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state.commands import SetPlacement
-from tests.server.service.chunk_replication.test_backfill import CountingStore
+from tests.server.service.chunk_replication.counting_store import CountingStore
 from tests.server.service.placed_chunks import store_on
 from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 

@@ -18,7 +18,7 @@ from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
 from raftfs.server.service.cluster.placement_control import PlacementChange
 from raftfs.server.service.placement.witness import stands_in_for
 from raftfs.server.state.commands import CommitFile, Placement, Remove
-from tests.server.service.cluster.test_membership import rejection
+from tests.server.service.cluster.member_changes import rejection
 from tests.server.service.placed_chunks import data_in_half, store_on
 from tests.support.host_resources import MIB
 from tests.support.three_services import FakeCluster, fake_cluster

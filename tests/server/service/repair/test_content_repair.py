@@ -4,7 +4,6 @@ replica makes only its own files unreadable."""
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Append, CommitFile, Copy, Envelope, Transaction, encode
+from tests.server.service.repair.corrupt_packs import flip_bit, scrub_all
 from tests.server.state.table_dump import dump_rows
 from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, pieces, until
 
@@ -29,16 +29,6 @@ FILES = {f"/{number}": os.urandom(4000) for number in range(5)}
 async def _files(three: FakeCluster) -> None:
     for path, data in FILES.items():
         await three.put(path, data)
-
-
-def flip_bit(three: FakeCluster, names: Iterable[str], data: bytes) -> None:
-    """Flip one bit of ``data`` in the packs of these members."""
-    for name in names:
-        packs = (three.folder / name / "state.db-packs").iterdir()
-        (pack,) = (path for path in packs if data in path.read_bytes())
-        with pack.open("r+b") as file:
-            file.seek(pack.read_bytes().index(data))
-            file.write(bytes([data[0] ^ 1]))
 
 
 def count_corrupt_on_disk(three: FakeCluster, name: str) -> int:
@@ -52,12 +42,6 @@ def count_corrupt_on_disk(three: FakeCluster, name: str) -> int:
 
 async def append(three: FakeCluster, path: str, data: bytes, **write: str) -> None:
     await three.leader.uploads.put(Append(path, 0), UploadBody(pieces(data), len(data)), WriteOptions(**write))
-
-
-async def scrub_all(three: FakeCluster) -> list:
-    await three.leader.scrub.collect_member_reports(start=True)
-    await until(lambda: not any(service.scrub.report().running for service in three.services.values()))
-    return await three.leader.scrub.collect_member_reports()
 
 
 async def test_read_repairs_the_corruption_it_finds(three: FakeCluster) -> None:

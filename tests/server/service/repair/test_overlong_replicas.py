@@ -12,7 +12,7 @@ import pytest
 from raftfs import limits
 from raftfs.models import Damage
 from raftfs.server.chunks import hash_chunk
-from tests.server.service.repair.test_content_repair import scrub_all
+from tests.server.service.repair.corrupt_packs import scrub_all
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 DATA = os.urandom(100_000)

@@ -22,7 +22,7 @@ from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.repair.state_snapshot_protocol import PieceRequest, StateSnapshotInfo
 from raftfs.server.state import Reader, StateMachine
-from tests.server.service.repair.test_state_transfer import build_journal
+from tests.server.service.repair.journals import build_journal
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 PIECE = limits.SNAPSHOT_PIECE_BYTES

@@ -19,6 +19,7 @@ from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine, copy_database, verify_database_copy
 from raftfs.server.state.commands import Envelope, MakeDirectory, encode
+from tests.server.service.repair.journals import build_journal
 
 LOCAL_INDEX, SNAPSHOT_INDEX = 5, 40
 
@@ -28,15 +29,6 @@ def build_state(path: Path, entries: int) -> None:
     for index in range(state.applied_index + 1, entries + 1):
         state.apply(index, 1, [encode(Envelope(MakeDirectory(f"/d{index}"), index))])
     state.close()
-
-
-def build_journal(data_dir: Path, entries: int, *, term: int = 1) -> None:
-    journal = Journal(data_dir / "journal", commit_floor=None)
-    for index in range(journal.last_index + 1, entries + 1):
-        journal.add(b"\x10" + b"x" * 20, index, term)
-    journal.flush()
-    journal.setCurrentTerm(7, "n3")
-    journal.close()
 
 
 @pytest.fixture

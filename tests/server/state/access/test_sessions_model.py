@@ -69,6 +69,7 @@ class Model:
         return [grant for name in names for grant in self.bindings[name]]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_valid_tokens_and_their_permissions_match_the_model(tmp_path: Path, seed: int) -> None:
     rng, model, keys_seen = random.Random(seed), Model(), set()

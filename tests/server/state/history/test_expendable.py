@@ -239,6 +239,7 @@ def random_command(rng, driver):
     return operation() if rng.random() < 0.85 else rng.choice(rare)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("number", range(6))
 def test_random_pruning_changes_no_read_except_in_the_bucket_s_past(store, number):
     rng = random.Random(f"{choose_seed()} {number}")

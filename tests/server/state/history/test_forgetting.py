@@ -32,7 +32,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.files.quotas import load_quota
 from tests.server.state.driver import Driver, chunk
-from tests.server.state.history.test_history import DAY_MS, prune_all
+from tests.server.state.history.pruning import DAY_MS, prune_all
 
 READ_MS = limits.HISTORY_READ_S * 1000
 

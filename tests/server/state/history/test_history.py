@@ -30,20 +30,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.files.snapshots import load_snapshots
 from tests.server.state.driver import Driver, chunk
-
-DAY_MS = 24 * 3600 * 1000
-
-
-def prune_all(driver: Driver, after_ms: int = 0) -> int:
-    """Advance the clock, prune until nothing is due, and return the number of steps."""
-    driver.now_ms += after_ms
-    steps = 0
-    while driver.reader.is_prune_due(driver.now_ms + 1):
-        result = driver.do(Prune())
-        assert result.code is Code.OK
-        assert result.pruned > 0
-        steps += 1
-    return steps
+from tests.server.state.history.pruning import DAY_MS, prune_all
 
 
 def history_of(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
@@ -388,3 +375,31 @@ def test_pruning_returns_space_to_the_disk(driver: Driver) -> None:
     assert disk_bytes(driver.path) < 1.1 * limits.STATE_SPARE_BYTES
     driver.reopen()  # compares each page with its checksum
     assert driver.list_paths("/") == []
+
+
+@pytest.mark.parametrize("held", [0, 1], ids=["first version", "last version"])
+def test_version_limit_spares_a_deleted_file_in_a_snapshot(driver: Driver, held: int) -> None:
+    driver.do(SetSettings({"history_versions": 1}))
+    revisions = []
+    for number in range(4):
+        for version in range(2):
+            driver.put("/f", bytes([number, version]))
+            revisions.append(driver.stat("/f").revision)
+        driver.do(Remove("/f"))
+    driver.do(SnapshotCreate("held", revision=revisions[held]))
+    prune_all(driver, DAY_MS)
+    assert driver.read("/f", revisions[held]) == bytes([0, held])
+    with pytest.raises(Pruned):
+        driver.read("/f", revisions[2])
+
+
+def test_version_limit_spares_what_a_snapshot_has_under_an_earlier_name(driver: Driver) -> None:
+    driver.do(SetSettings({"history_versions": 1}))
+    driver.put("/earlier", b"held")
+    revision = driver.do(SnapshotCreate("held")).revision
+    driver.do(Rename("/earlier", "/f"))
+    for _ in range(3):
+        driver.put("/f", b"later")
+        driver.do(Remove("/f"))
+    prune_all(driver, DAY_MS)
+    assert driver.read("/earlier", revision) == b"held"

@@ -46,8 +46,8 @@ from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 from tests.server.state.driver import chunk
+from tests.server.state.lifecycle_passes import run_pass, set_rule, wait
 from tests.server.state.object_lock.locked_store import DAY_MS, HOUR_MS, LockedStore
-from tests.server.state.test_lifecycle import run_pass, set_rule, wait
 
 HOLD = ObjectLock(legal_hold=True)
 

@@ -5,35 +5,16 @@ from __future__ import annotations
 from raftfs.server.state import ChunkUse
 from raftfs.server.state.commands import (
     ChunkRef,
-    CommitFile,
     Copy,
     Forget,
     MakeDirectory,
     Remove,
     Rename,
     SetMetadata,
-    UploadBegin,
-    UploadChunk,
 )
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from tests.server.state.driver import Driver, chunk
-
-
-def upload(driver: Driver, path: str, *chunks: ChunkRef) -> int:
-    """Create an unfinished upload of these chunks, and return its id."""
-    started = driver.do(UploadBegin(path, 1_000_000)).upload
-    assert started is not None
-    offset = 0
-    for ref in chunks:
-        driver.do(UploadChunk(started.id, offset, ref))
-        offset += ref.length
-    return started.id
-
-
-def put(driver: Driver, path: str, *chunks: ChunkRef) -> int:
-    """Create a file from these chunks, and return its revision."""
-    size = sum(ref.length for ref in chunks)
-    return driver.do(CommitFile(path, size, upload=upload(driver, path, *chunks), parents=True)).revision
+from tests.server.state.queries.chunked_files import put, upload
 
 
 def uses_of(driver: Driver, *chunks: ChunkRef) -> list[ChunkUse]:

@@ -15,7 +15,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.storage.database_view import DatabaseView
 from raftfs.server.state.storage.page_checksums import sidecar_path
 from tests.server.state.driver import Driver
-from tests.server.state.storage.test_page_verifier import open_without_packs, put
+from tests.server.state.storage.inline_contents import open_without_packs, put
 from tests.support.corruption import flip_bit_of_marker
 
 ORDER = b"account=4711 amount=1000"

@@ -83,6 +83,7 @@ def random_entry(rng: random.Random, index: int) -> list[bytes]:
     return commands
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(2, range(5)))
 def test_node_with_packs_has_the_same_state_as_a_node_without(tmp_path: Path, seed: int) -> None:
     """This holds across restarts, checkpoints and repacking, even with very small packs."""

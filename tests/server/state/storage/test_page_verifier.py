@@ -10,29 +10,19 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, Unavailable
-from raftfs.server.state import Reader, StateMachine, copy_database
+from raftfs.server.state import Reader, copy_database
 from raftfs.server.state.commands import CommitFile
 from raftfs.server.state.storage import read_hooks
-from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, CorruptPage
 from raftfs.server.state.storage.page_verifier import StateCorrupt
 from raftfs.server.state.storage.schema import SQLITE_ERRORS, open_reader, translate_error_or_abort
 from tests.server.state.driver import Driver
+from tests.server.state.storage.inline_contents import open_without_packs, put
 from tests.support.corruption import flip_bit_in_place, flip_bit_of_marker
 
 ORDER = b"account=4711 amount=1000"
 LONG = random.Random(1).randbytes(20_470)  # its last overflow page is not full, so newer SQLite reads only part of it
-
-
-def open_without_packs(path: Path, *, verify_reads: bool = True) -> StateMachine:
-    packs = PackSizeLimits(content_bytes_min=100_000)
-    return StateMachine(path, version=FORMAT_VERSION, packs=packs, verify_reads=verify_reads)
-
-
-def put(driver: Driver, path: str, data: bytes) -> None:
-    driver.do(CommitFile(path, len(data), data=data))
 
 
 def read(driver: Driver, path: str) -> bytes | None:

@@ -17,7 +17,7 @@ from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
 from tests.support.host_resources import fill_disk
-from tests.system.faults.test_full_disk import small_disk
+from tests.support.small_disks import small_disk
 
 KIB, MIB = 2**10, 2**20
 

@@ -134,6 +134,7 @@ class Run:
             assert all(read_version(self.driver, path, each) == "marker" for each in unknown), path
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(2, range(60)))
 def test_versions_stay_until_they_are_deleted(tmp_path, seed):
     with CheckedDriver(tmp_path / "one", open_machine) as driver, Driver(tmp_path / "twin", open_machine) as twin:

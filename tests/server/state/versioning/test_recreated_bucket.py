@@ -7,8 +7,8 @@ import pytest
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename, Undelete
 from raftfs.server.state.queries.version_export import VersionExportRequest
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
+from tests.server.state.versioning.listed_ids import KEY, driver, shown_ids
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket, versioning
-from tests.server.state.versioning.test_replaced_nulls import KEY, driver, shown_ids
 
 __all__ = ["driver"]  # a fixture
 

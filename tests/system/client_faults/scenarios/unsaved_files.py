@@ -17,7 +17,7 @@ from raftfs.fault_injection.nemesis.machine import run_program
 from raftfs.interfaces.mount.content.file_content import FileContent
 from raftfs.interfaces.mount.content.unsaved_files import PARTIAL_FILE, UnsavedFileRecord, list_unsaved
 from raftfs.interfaces.mount.content.unsaved_writer import LocalCopy
-from tests.mount.conftest import skip_unless_mountable
+from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.clusters import wait_until
 from tests.system.client_faults.faults import Fault, FaultKind
 from tests.system.client_faults.machine import Command, Result

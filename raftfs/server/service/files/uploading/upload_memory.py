@@ -14,7 +14,7 @@ from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.net.stall_timeout import stall_timeout
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.chunk_replication.link_monitor import LinkMonitor
 from raftfs.server.service.files.uploading.body import UploadBody
 
@@ -57,8 +57,7 @@ class UploadMemory(WeightedSemaphore):
             await self._acquire_in_turn(size, is_spilled=True)
 
     async def _acquire_in_turn(self, size: int, *, is_spilled: bool = False) -> None:
-        caller = current_caller()
-        name = "" if caller is None else caller.name
+        name = current_caller().name
         async with self._turns.setdefault((name, is_spilled), asyncio.Lock()):
             await self.acquire(size)
             self._advanced_s = asyncio.get_running_loop().time()

@@ -1,0 +1,22 @@
+"""A store with access control, and the token that the manual gives the provisioner."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.interfaces.csi.volume_store import VolumeStore
+from tests.system.security.token_requests import AUTH, ROOT
+
+
+@pytest.fixture
+async def store(tmp_path) -> AsyncIterator[VolumeStore]:
+    async with (
+        InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
+        AsyncClient(cluster.urls, token=ROOT) as root,
+        AsyncClient(cluster.urls, token=await root.admin.tokens.create("csi", ["admin:/volumes"])) as client,
+    ):
+        yield VolumeStore(client, "/volumes")

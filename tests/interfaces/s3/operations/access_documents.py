@@ -1,0 +1,26 @@
+"""Builds bucket policies, and reads ACLs."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+OWNER_GRANT = ("CanonicalUser", "FULL_CONTROL")
+
+
+def permissions(found: Any) -> list[tuple[str, str]]:
+    return [(each["Grantee"]["Type"], each["Permission"]) for each in found["Grants"]]
+
+
+def policy(bucket: str, patterns: dict[str, list[str]]) -> str:
+    """Return a policy that allows these actions for each pattern; "" is the bucket itself."""
+    statements = [
+        {
+            "Effect": "Allow",
+            "Principal": "*",
+            "Action": [f"s3:{action}" for action in actions],
+            "Resource": f"arn:aws:s3:::{bucket}/{pattern}".removesuffix("/"),
+        }
+        for pattern, actions in patterns.items()
+    ]
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})

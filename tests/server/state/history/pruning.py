@@ -1,0 +1,20 @@
+"""Prunes all history that is due."""
+
+from __future__ import annotations
+
+from raftfs.server.state.commands import Code, Prune
+from tests.server.state.driver import Driver
+
+DAY_MS = 24 * 3600 * 1000
+
+
+def prune_all(driver: Driver, after_ms: int = 0) -> int:
+    """Advance the clock, prune until nothing is due, and return the number of steps."""
+    driver.now_ms += after_ms
+    steps = 0
+    while driver.reader.is_prune_due(driver.now_ms + 1):
+        result = driver.do(Prune())
+        assert result.code is Code.OK
+        assert result.pruned > 0
+        steps += 1
+    return steps
