@@ -176,6 +176,10 @@ class UploadNotFound(NotFound, code="upload_not_found"):
     title = "There is no such upload"
 
 
+class BucketNotFound(NotFound, code="bucket_not_found"):
+    title = "The key's bucket does not exist"
+
+
 class SnapshotNotFound(NotFound, code="snapshot_not_found"):
     title = "There is no such snapshot"
 

@@ -14,8 +14,10 @@ from weakref import WeakValueDictionary
 from raftfs import limits
 from raftfs.client.api import legacy
 from raftfs.client.api.staging import copy_to_upload
+from raftfs.client.api.writing import send_body
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
+from raftfs.client.http.body import BytesBody
 from raftfs.client.http.channel import Profile
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.download import Download, enforce_call_timeout, open_download_with_entry
@@ -42,6 +44,7 @@ from raftfs.common.net.tokens import digest_of
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, response_url
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol import key_listing
+from raftfs.common.protocol.bucket_stamp import data_format_of
 from raftfs.common.protocol.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
 from raftfs.common.protocol.key_listing import KeyListingPage
 from raftfs.common.protocol.local_reads import HEARTBEAT_TARGET, LocalResponse
@@ -59,7 +62,7 @@ from raftfs.errors import (
     Unauthorized,
     Unavailable,
 )
-from raftfs.models import Entry, EntryList, Grant, S3Secret, UploadList, VersionList
+from raftfs.models import Entry, EntryList, Grant, ObjectLockRequest, S3Secret, UploadList, VersionList
 from raftfs.models.transactions import FilePart
 
 AclScope = Literal["all", "shares"]
@@ -107,6 +110,9 @@ class GatewayClient(AsyncClient):
     _slice_headers: ClassVar[Mapping[str, str]] = {}
     has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
     last_grants: list[Grant] | None = None  # of this client's key, when the S3 gateway last fetched them
+    data_format = 0
+    """The cluster's data format at this client's last ``read_s3_secret`` or ``stat_directory``; 0 if unknown. It is not
+    the highest one seen, because the endpoints may come to lead to a restored cluster or a standby."""
     _is_view = False
     # Transfers proceed at the pace of the gateway's clients. None may therefore wait for another one's connection, and
     # each buffers little. The gateway's server limits their number.
@@ -218,7 +224,9 @@ class GatewayClient(AsyncClient):
         async def consume(response: NodeResponse) -> DirectoryState:
             entry = parse_entry(path, response.headers, response_url(response))
             lifecycle_version = int(response.headers.get(header_names.LIFECYCLE_VERSION, 0))
-            return DirectoryState(entry, lifecycle_version, response.headers.get(BUCKET_STAMP, ""))
+            stamp = response.headers.get(BUCKET_STAMP, "")
+            self.data_format = data_format_of(stamp)
+            return DirectoryState(entry, lifecycle_version, stamp)
 
         return await self._transport.send(Request("HEAD", encoding.directory_url_path(path)), consume)
 
@@ -309,6 +317,22 @@ class GatewayClient(AsyncClient):
     async def await_pending_write(self, pending: PendingWrite) -> Entry:
         return await self._fetch_json(pending.as_request(), Entry)
 
+    async def put_key(
+        self, write: FramedWrite, data: bytes, conditions: Mapping[str, str], lock: ObjectLockRequest | None
+    ) -> Entry:
+        """Write an S3 object. ``conditions`` are request headers. Raises BucketNotFound."""
+        body = BytesBody(data)
+        request = Request(
+            "PUT",
+            write.url_path(),
+            query=write.query() | encoding.object_lock_query_params(lock),
+            headers={**encoding.content_headers(write.content_type, write.metadata), **conditions},
+            body=body,
+            mutation=True,
+            write=write,
+        )
+        return await send_body(self, request, body, checksum=False)
+
     def start_remove(self, path: str, on_response: ResponseCallback) -> PendingWrite | None:
         """Like ``start_read``, for the unconditional deletion of a file. ``remove_file`` takes it over."""
         return self._transport.start_write(FramedWrite(path), None, on_response)
@@ -332,6 +356,7 @@ class GatewayClient(AsyncClient):
 
         async def consume(response: NodeResponse) -> tuple[S3Secret, bool]:
             found = await read_response_as_model(S3Secret, response)
+            self.data_format = int(response.headers.get(header_names.DATA_FORMAT, 0))
             return found, header_names.CHECKS_S3_KEYS in response.headers
 
         target = f"/v1/tokens/{quote(name, safe='')}/s3"

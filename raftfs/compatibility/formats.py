@@ -74,3 +74,4 @@ class Since:
     LOCKS_AT_DIRECTORY: Final = 7  # a locked version at the path of a directory with object lock prevents its deletion
 
     EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats
+    KEY_COMMANDS: Final = 8  # one command for each S3 operation on a key, including its implicit directories

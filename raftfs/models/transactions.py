@@ -89,7 +89,8 @@ class _FileContent(_Request):
 
 
 class WriteOperation(_FileContent, _Importable):
-    """Create or replace a file. ``if_match`` is the revision that the existing file must have."""
+    """Create or replace a file. ``if_match`` is the revision that the existing file must have. ``as_key`` creates
+    missing parent directories, but never the bucket; it requires data format 8."""
 
     op: Literal["write"] = "write"
     path: str
@@ -101,6 +102,7 @@ class WriteOperation(_FileContent, _Importable):
     object_lock: ObjectLockRequest | None = None
     public: bool | None = None
     imported: ImportedVersion | None = None
+    as_key: bool | None = None
 
 
 class FilePart(_Request):
@@ -143,7 +145,7 @@ def wrong_version_error(path: str, found: int, expected: int) -> Conflict:
 
 
 class ComposeRequest(_Request):
-    """Create or replace the file at ``path`` with the concatenation of ``parts``."""
+    """Create or replace the file at ``path`` with the concatenation of ``parts``. ``as_key`` is as for a write."""
 
     path: str
     parts: list[FilePart] = Field(max_length=COMPOSE_PARTS_MAX)
@@ -154,6 +156,7 @@ class ComposeRequest(_Request):
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
     public: bool | None = None
+    as_key: bool | None = None
 
 
 class ComposeOperation(ComposeRequest, _Importable):

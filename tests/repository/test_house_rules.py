@@ -325,7 +325,7 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
     """Elsewhere, a handler that exists only for old servers may reword the error, or be one call of such a module."""
     if not source.name.startswith(CLIENTS):
         return
-    if source.name.endswith("/legacy.py"):
+    if re.search(r"/legacy(/[a-z]\w+)?\.py$", source.name):
         if not re.search(r"\d\.\d+\.\d", ast.get_docstring(source.tree) or ""):
             yield f"{source.name}: the docstring does not name the releases that need it"
         return

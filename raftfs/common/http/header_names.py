@@ -39,6 +39,7 @@ ANONYMOUS_SCHEME: Final = "Raftfs-Anonymous"
 """The Authorization scheme of an S3 gateway that writes for an anonymous client. Not part of the public API."""
 CHECKS_S3_KEYS: Final = "Raftfs-Checks-S3-Keys"
 """Sent with the secret of an S3 key if all nodes reject requests that name a revoked key with ``S3_KEY_SCHEME``."""
+DATA_FORMAT: Final = "Raftfs-Data-Format"  # likewise sent with the secret: the active data format
 REPR_DIGEST: Final = "Repr-Digest"
 CERTIFICATE: Final = "Raftfs-Certificate"
 """Set by a forwarder: the common name in the client's certificate. Trusted only if the node recognises the forwarder's

@@ -27,15 +27,21 @@ class FramedWrite(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_f
     path: str
     content_type: str = DEFAULT_CONTENT_TYPE
     metadata: dict[str, str] = {}
-    parents: bool = False
+    parents: bool | Literal["as_key"] = False  # one field, because nodes up to release 0.4.1 reject a longer frame
     acl: Acl = ""
+
+    @property
+    def as_key(self) -> bool:
+        return self.parents == "as_key"
 
     def url_path(self) -> str:
         return WRITE_TARGET + quote(self.path.removeprefix("/"), safe="/")
 
     def query(self) -> dict[str, str]:
         query = {}
-        if self.parents:
+        if self.as_key:
+            query["as_key"] = "true"
+        elif self.parents:
             query["parents"] = "true"
         if self.acl:
             query["acl"] = self.acl

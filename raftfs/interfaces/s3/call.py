@@ -16,6 +16,7 @@ from raftfs.common import paths, permissions
 from raftfs.common.http import Response
 from raftfs.common.http.proxies import is_forwarded_from_https
 from raftfs.common.thread_pool import to_thread
+from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.interfaces.s3.auth.signature_v4 import Signer
 from raftfs.interfaces.s3.body import VerifiedBody
@@ -73,6 +74,8 @@ class S3Call:
         self.probe = probe
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
+        self.has_key_commands = gateway_store.data_format >= Since.KEY_COMMANDS
+        """Whether one command does each operation on a key. Otherwise ``operations.legacy`` takes several steps."""
         self.writes_public = False  # whether the version that this request creates gets the public flag
         self.grants: list[Grant] | None = None
         """Those of a restricted key, which may be outdated: only ``current_grants`` may decide what is revealed."""

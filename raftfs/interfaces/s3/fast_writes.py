@@ -92,7 +92,7 @@ class S3FastWrites:
             return None
         call = self._new_call(request, signer, claim.payload)
         call.reject_unsupported_headers()
-        return None if requested_acl(call) and not call.store.has_seen_public_versions else call
+        return call if call.has_key_commands else None
 
     def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
         request = s3_call.request
@@ -115,7 +115,7 @@ class S3FastWrites:
 
         acl = requested_acl(s3_call)
         s3_call.writes_public = acl == PUBLIC_READ
-        write = FramedWrite(s3_call.path, new.content_type, dict(new.metadata), acl=acl)
+        write = FramedWrite(s3_call.path, new.content_type, dict(new.metadata), "as_key", acl)
         pending = s3_call.store.start_write(write, new.data, on_response)
         return None if pending is None else partial(objects.finish_pending_put, s3_call, new, pending)
 

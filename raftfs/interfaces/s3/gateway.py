@@ -188,6 +188,8 @@ class S3Gateway:
             raise S3Error(
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."
             )
+        if not is_read and not self._keys.gateway_store.data_format:  # no key's secret has come with the format
+            await self._bucket_cache.read_current(bucket_path(request.bucket))
         call = self._build_request_context(request, ANONYMOUS_SIGNER, request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD)
         call.reject_unsupported_headers()
         if not is_read:

@@ -65,10 +65,12 @@ def _put_command(request: Request, headers: InternedHeaders) -> tuple[CommitFile
     if write is None:
         template, key = _parse_put_headers(headers, request.query_contains("parents=true"))
         return replace(template, path=request.path), key
-    template, key = _parse_put_headers(headers, write.parents)
+    template, key = _parse_put_headers(headers, write.parents is True)
     check_metadata(write.metadata)
     content_type = check_content_type(write.content_type)
-    command = replace(template, path=request.path, content_type=content_type, metadata=write.metadata)
+    command = replace(
+        template, path=request.path, content_type=content_type, metadata=write.metadata, as_key=write.as_key
+    )
     if write.acl:
         command = with_acl(command, write.acl)
     return command, key

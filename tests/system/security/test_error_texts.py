@@ -288,6 +288,7 @@ _ABOUT_NO_STORED_PATH = {
     *("internal", "tls_required", "incomplete_body", "digest_mismatch", "no_such_route", "method_not_allowed"),
     *("too_large", "headers_too_large", "bad_answer", "not_trusted", "config_error", "data_too_new", "data_too_old"),
     *("unauthorized", "sign_in_failed", "invalid_jwt", "jwt_expired", "authorization_pending", "no_binding"),
+    "bucket_not_found",
     *("provider_unavailable", "upgrade_unfinished", "snapshot_not_found", "storage_full", "unavailable", "not_leader"),
     *("overloaded", "too_many_requests", "deadline_exceeded", "unknown_outcome"),
 }

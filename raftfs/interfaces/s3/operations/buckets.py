@@ -17,7 +17,8 @@ from raftfs.interfaces.s3 import cors
 from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.interfaces.s3.notify import rules as notifications
-from raftfs.interfaces.s3.operations import forced_deletion, legacy, policies, public_access
+from raftfs.interfaces.s3.operations import forced_deletion, policies, public_access
+from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
@@ -134,7 +135,7 @@ async def create_bucket(call: S3Call) -> Response:
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
     if not wants_lock and await call.store.supports_public_versions():
-        with suppress(*legacy.NO_EXPENDABLE_HISTORY):
+        with suppress(*before_format_6.NO_EXPENDABLE_HISTORY):
             await _commit_directory(call, {**settings, "expendable_history": True}, wants_lock=False, is_marked=True)
             return
     try:
@@ -149,7 +150,7 @@ async def _commit_directory(call: S3Call, settings: BucketChanges, *, wants_lock
     if settings and await call.store.supports_public_versions():  # the same data format has typed settings
         changes.configure_bucket(call.bucket, **settings)
     elif settings:
-        changes.set_metadata(call.bucket_path, legacy.settings_as_metadata(settings))
+        changes.set_metadata(call.bucket_path, before_format_6.settings_as_metadata(settings))
     if is_marked:
         changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:
@@ -224,7 +225,7 @@ async def _configure(call: S3Call, **setting: Unpack[BucketChanges]) -> None:
         try:
             await call.store.buckets.set(call.bucket, **setting)
         except errors.UpgradeUnfinished:
-            await legacy.configure_bucket(call, directory, setting)
+            await before_format_6.configure_bucket(call, directory, setting)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     except errors.PreconditionFailed:

@@ -20,7 +20,8 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Pruned, RaftfsError
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
-from raftfs.interfaces.s3.operations import legacy, public_access, writing
+from raftfs.interfaces.s3.operations import public_access, writing
+from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.operations.object_versions import locate_current_version
 from raftfs.interfaces.s3.operations.objects import stat_object
 from raftfs.interfaces.s3.protocol import attributes, checksums
@@ -170,7 +171,7 @@ async def _copy_once(call: S3Call, source: CopySourceObject) -> Response:
         raise
     with already_applied("The object was copied"):
         if needs_share:
-            await legacy.share_version(call, written.revision)
+            await before_format_6.share_version(call, written.revision)
         created = await _stat_copy(call.for_lookups(), written.revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',

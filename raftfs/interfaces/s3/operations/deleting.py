@@ -19,6 +19,7 @@ from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.interfaces.s3.conditions import DeleteCondition, write_conditionally
 from raftfs.interfaces.s3.operations import forced_deletion, writing
+from raftfs.interfaces.s3.operations.legacy import key_writes
 from raftfs.interfaces.s3.operations.object_versions import (
     can_exist,
     delete_marker_headers,
@@ -164,7 +165,7 @@ async def _delete_file(
             return _DeletionResult(marker_id, removal.may_parent_be_empty)
         write = WriteOperation(path=path, data=b"", if_absent=True, parents=True)
         try:
-            done = await writing.commit_operations(call, [write, RemoveOperation(path=path, type="file")])
+            done = await key_writes.commit_operations(call, [write, RemoveOperation(path=path, type="file")])
         except S3Error as error:
             if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull", "AccessDenied"):
                 return _DeletionResult()  # the object is missing, as requested, but there is no marker

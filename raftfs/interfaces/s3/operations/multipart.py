@@ -32,8 +32,9 @@ from raftfs.interfaces.s3.call import (
     xml_response,
 )
 from raftfs.interfaces.s3.conditions import parse_date, write_condition
-from raftfs.interfaces.s3.operations import legacy, public_access
+from raftfs.interfaces.s3.operations import public_access
 from raftfs.interfaces.s3.operations.copying import CopySourceObject, download_and_checksum
+from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.operations.listing import KeyEncoder
 from raftfs.interfaces.s3.operations.writing import compose, directory_with_content_error
 from raftfs.interfaces.s3.protocol import attributes, checksums
@@ -419,7 +420,7 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
     written = await compose(call, operation, condition)
     if needs_share:
         with already_applied("The object was written"):
-            await legacy.share_version(call, written.revision)
+            await before_format_6.share_version(call, written.revision)
     await _end_completed_upload(call, upload.id)
     headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
     return _completion_response(call, sums, headers)

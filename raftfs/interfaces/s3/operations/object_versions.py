@@ -18,13 +18,13 @@ from raftfs.common.protocol.local_reads import LocalResponse
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call
-from raftfs.interfaces.s3.operations import legacy
 from raftfs.interfaces.s3.operations.key_history import (
     KeyHistoryEntry,
     is_revision,
     iter_key_history,
     select_visible_entries,
 )
+from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
 from raftfs.limits import VERSION_ID_CHARACTERS_MAX
@@ -52,7 +52,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
     if not can_exist(version):
         return None
     if not settings.stores_version_ids:
-        return await legacy.find_version(call, path, version, settings)
+        return await before_format_6.find_version(call, path, version, settings)
     try:
         found = await call.store.history.show(path, version)
     except RaftfsError as error:

@@ -19,7 +19,8 @@ from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call, object_path, xml_response
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
-from raftfs.interfaces.s3.operations import legacy, public_access, writing
+from raftfs.interfaces.s3.operations import public_access, writing
+from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.interfaces.s3.protocol import attributes, checksums, lock_headers, minio_metadata
 from raftfs.interfaces.s3.protocol.attributes import Checksums, StoredObject
@@ -61,7 +62,7 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if needs_share:
             with already_applied("The object was written"):
-                await legacy.share_version(call, written.revision)
+                await before_format_6.share_version(call, written.revision)
         return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)

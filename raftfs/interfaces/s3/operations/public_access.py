@@ -41,16 +41,14 @@ async def prepare_acl_before_write(call: S3Call) -> bool:
     acl = requested_acl(call)
     if acl == PUBLIC_READ:
         return await prepare_public_write(call)
-    if acl == PRIVATE:
-        await call.store.supports_public_versions()  # if so, the fast path takes the next request like this one
-        if await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
-            await withdraw_shares(call, call.path)
+    if acl == PRIVATE and await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
+        await withdraw_shares(call, call.path)
     return False
 
 
 async def prepare_public_write(call: S3Call) -> bool:
     """Make the request's write public. Return True if the cluster cannot do that yet, so that the caller must call
-    ``legacy.share_version`` after the write."""
+    ``before_format_6.share_version`` after the write."""
     await require_acls_enabled(call)  # the nodes would reject the write, but only after the whole transfer
     if await call.store.supports_public_versions():
         call.writes_public = True

@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
+from raftfs.client.http.encoding import condition_headers
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.common import paths
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.protocol.key_listing import KeyListingPage
+from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.common.revisions import FileRevision
 from raftfs.common.workers import Gauge
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
-from raftfs.interfaces.s3.call import S3Call, translate_write_errors
+from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call, translate_write_errors
 from raftfs.interfaces.s3.conditions import WriteCondition, write_condition, write_conditionally
+from raftfs.interfaces.s3.operations.legacy import key_writes
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.attributes import Checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error
@@ -32,10 +35,8 @@ from raftfs.models.transactions import (
     MkdirOperation,
     Operation,
     OperationResult,
-    Precondition,
     PublicOperation,
     TransactionRequest,
-    TransactionResult,
     WriteOperation,
 )
 
@@ -117,28 +118,16 @@ async def put_buffered(
     data, content_type, metadata, sums = new
 
     async def write(condition: WriteCondition) -> NewVersion:
-        with translate_write_errors(call.key):
-            try:
-                if pending is not None:
-                    return await call.store.await_pending_write(pending)
-                # The parent directory usually exists. Creating it here could also create a missing bucket.
-                entry = await call.store.write(
-                    call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                    if_match=condition.if_match, object_lock=call.requested_lock, public=call.writes_public,
-                )  # fmt: skip
-                return entry
-            except errors.ObjectLockNotEnabled:
-                await call.require_bucket()
-                raise
-            except errors.NotFound:
-                if paths.split(call.path)[0] == call.bucket_path:
-                    raise await call.not_found_error() from None
-        changes = Transaction()
-        changes.write(
-            call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-            if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
-        )  # fmt: skip
-        return (await _commit_if_bucket_exists(call, changes)).results[-1]
+        if not call.has_key_commands:
+            return await key_writes.put(call, data, content_type, metadata, condition)
+        async with translate_key_write_errors(call, if_absent=condition.if_absent):
+            if pending is not None:
+                return await call.store.await_pending_write(pending)
+            key = FramedWrite(
+                call.path, content_type, dict(metadata), "as_key", PUBLIC_READ if call.writes_public else ""
+            )
+            headers = condition_headers(condition.if_match, condition.if_absent)
+            return await call.store.put_key(key, data, headers, call.requested_lock)
 
     written = await write_conditionally(condition, lambda: write_condition(call), write)
     return WriteResult(written.revision, written.version_id, sums, len(data), metadata)
@@ -162,11 +151,11 @@ async def write_object_from_stream(
         async def write(condition: WriteCondition) -> NewVersion:
             operation = WriteOperation(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
+                if_match=condition.if_match, object_lock=call.requested_lock,
                 public=call.writes_public or None, **content,
             )  # fmt: skip
             try:
-                return (await commit_operations(call, [operation])).results[-1]
+                return await commit_key(call, operation)
             except S3Error as error:
                 if error.code == "NoSuchUpload":  # the client knows of no upload, and would not retry
                     raise S3Error("ServiceUnavailable", "The cluster aborted the upload. Try again.") from None
@@ -183,7 +172,7 @@ async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCon
 
 async def compose_once(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
     guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
-    return (await commit_operations(call, [guarded])).results[-1]
+    return await commit_key(call, guarded)
 
 
 def directory_with_content_error(call: S3Call) -> S3Error:
@@ -213,32 +202,32 @@ async def create_directory_key(
         if call.writes_public or (present is not None and present.public):
             operations.append(PublicOperation(path=call.path, public=call.writes_public))
         try:
-            return (await commit_operations(call, operations)).results[-1]
+            return (await key_writes.commit_operations(call, operations)).results[-1]
         except S3Error as error:
             is_file = present is not None and present.type == "file"
             if error.code != "PreconditionFailed" or condition != WriteCondition() or is_file:
                 raise
 
 
-async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
-    """Apply the operations in one transaction, provided that the bucket exists."""
-    return await _commit_if_bucket_exists(call, Transaction(TransactionRequest(operations=list(operations))))
+async def commit_key(call: S3Call, operation: WriteOperation | ComposeOperation) -> OperationResult:
+    """Create an object with its missing directories, provided that the bucket exists."""
+    if not call.has_key_commands:
+        return (await key_writes.commit_operations(call, [operation.model_copy(update={"parents": True})])).results[-1]
+    request = TransactionRequest(operations=[operation.model_copy(update={"parents": False, "as_key": True})])
+    async with translate_key_write_errors(call, if_absent=operation.if_absent):
+        return (await call.store.commit(Transaction(request))).results[-1]
 
 
-async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> TransactionResult:
-    others = list(changes.conditions)
-    changes.conditions = [Precondition(path=call.bucket_path, type="directory"), *others]
-    is_new = any(getattr(one, "if_absent", False) for one in changes.operations)
-    with translate_write_errors(call.key), translate_if_absent_failure(is_new):
+@asynccontextmanager
+async def translate_key_write_errors(call: S3Call, *, if_absent: bool) -> AsyncIterator[None]:
+    """Like ``translate_write_errors``, and report a missing bucket."""
+    with translate_write_errors(call.key), translate_if_absent_failure(if_absent):
         try:
-            return await call.store.commit(changes)
-        except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself
-            await call.require_bucket()  # the denial may be that of creating the bucket
-            changes.conditions = others
-            return await call.store.commit(changes)
-        except errors.PreconditionFailed as error:
-            if errors.failed_condition(error) == 0:  # the condition that the bucket exists
-                raise await call.not_found_error() from None
+            yield
+        except errors.BucketNotFound:
+            raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
+        except errors.ObjectLockNotEnabled:
+            await call.require_bucket()
             raise
 
 

@@ -178,9 +178,10 @@ class TokenRoutes(RouteGroup):
             secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
-        checks_keys = (
-            current_caller().is_trusted and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
-        )
+        data_format = self.service.reader.applied_position().format
+        headers = {header_names.DATA_FORMAT: str(data_format)}
+        if current_caller().is_trusted and data_format >= Since.S3_KEY_CHECK:
+            headers[header_names.CHECKS_S3_KEYS] = "true"
         token = self.service.reader.run_query(find_token, name=request.path)
         restriction = None if token is None else restriction_of(token)
         if restriction is not None and CHECKS_ACTIONS not in request.headers:
@@ -188,7 +189,7 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"the S3 key {request.path!r} has actions or a policy: upgrade the gateway to use it")
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
         found = {"secret": secret, "chosen": is_chosen, "restriction": restriction}
-        return json_response(found, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
+        return json_response(found, headers=headers)
 
     @json_write_endpoint(
         "DELETE /v1/tokens/{name}",

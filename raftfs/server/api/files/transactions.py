@@ -41,7 +41,7 @@ _WRITE_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
     errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded, errors.ObjectLocked,
 )  # fmt: skip
-_TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound, errors.ObjectLockNotEnabled)
+_TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.BucketNotFound, errors.UploadNotFound, errors.ObjectLockNotEnabled)
 _STORE_REVISIONS: Final = Parameter(
     STORE_REVISIONS,
     "Declares that the `revision` of each part is a revision of the store. Without this header, a part that has "
@@ -301,7 +301,7 @@ def _commit_file_command(
     return commands.CommitFile(
         normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
         if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
-        public=bool(body.public), imported=_parse_imported(body),
+        public=bool(body.public), imported=_parse_imported(body), as_key=bool(body.as_key),
     )  # fmt: skip
 
 

@@ -36,6 +36,7 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.options import parse_upload_options, parse_write_options
 from raftfs.server.api.protocol.parameters import (
     ACK,
+    AS_KEY,
     DIGEST,
     IDEMPOTENCY_KEY,
     IF_ABSENT,
@@ -101,12 +102,13 @@ class WriteRoutes(RouteGroup):
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
+        query=(*WRITE_QUERY, PARENTS, AS_KEY, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
         headers=(IDEMPOTENCY_KEY, IF_MATCH_ON_UPLOAD, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
         raises=(
             *_WRITE_ERRORS,
+            errors.BucketNotFound,
             errors.IsADirectory,
             errors.DigestMismatch,
             errors.Conflict,
@@ -123,7 +125,7 @@ class WriteRoutes(RouteGroup):
         reject_append_headers(request.headers)
 
         async def run() -> Response:
-            command = replace(template, path=normalize(request.path), lock=lock)
+            command = replace(template, path=normalize(request.path), lock=lock, as_key=request.query.get("as_key"))
             size_max = limits.FILE_BYTES_MAX if size is None else size
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, start=offset, size_max=size_max)
             put = self.service.uploads.put(

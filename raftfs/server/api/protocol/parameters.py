@@ -57,6 +57,11 @@ FORWARD: Final = Parameter(
 WRITE_QUERY: Final = (ACK, FORWARD)
 
 PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG_SCHEMA)
+AS_KEY: Final = Parameter(
+    "as_key",
+    "Treat the path as an S3 key: create missing parent directories, but never the bucket. Requires data format 8.",
+    FLAG_SCHEMA,
+)
 RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG_SCHEMA)
 SKIP_PRUNED: Final = Parameter(
     "skip_pruned",

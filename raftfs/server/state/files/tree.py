@@ -15,7 +15,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs.common import paths
-from raftfs.common.buckets import NULL_ID, is_bucket_path
+from raftfs.common.buckets import NULL_ID, bucket_of, is_bucket_path
 from raftfs.common.disk.file_attributes import CTIME, MTIME
 from raftfs.common.revisions import FileRevision
 from raftfs.compatibility.formats import Since
@@ -143,7 +143,9 @@ class FileTree:
 
     def check_commit(self, command: CommitFile) -> ResolvedPath:
         _reject_root(command.path)
-        resolved = self.resolve(command.path, command.parents)
+        if command.as_key:
+            self.require_bucket_of(command.path)
+        resolved = self.resolve(command.path, command.parents or command.as_key)
         old = resolved.present
         if old is not None and old.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
@@ -227,6 +229,8 @@ class FileTree:
 
     def _can_use_fast_create(self, command: CommitFile) -> bool:
         """Return True if the command has inline data and no ``if_match``, and no quota exists that could reject it."""
+        if command.as_key and bucket_of(command.path) is None:
+            return False
         return command.data is not None and command.if_match is None and not self.quotas.has_any_quota
 
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
@@ -379,6 +383,17 @@ class FileTree:
         self.contents.add_reference(new.content)
         namespace.replace_version(self.db, new, self.meta.clock_ms)
         return Result(Code.OK, new.rev_from, namespace.to_stat(path, new))
+
+    def require_bucket_of(self, path: str) -> None:
+        """Reject the command unless the path is that of a key in an existing bucket."""
+        bucket = bucket_of(path)
+        if bucket is None:
+            raise Rejected(Code.INVALID, f"{path} is not a key, because it is not inside a bucket")
+        if paths.split(path)[0] in self._chain_cache:
+            return
+        found = namespace.find(self.db, bucket)
+        if found is None or not found.is_directory:
+            raise Rejected(Code.BUCKET_NOT_FOUND, f"there is no bucket {bucket}")
 
     def resolve(self, path: str, parents: bool) -> ResolvedPath:
         """Look up a non-root path. Reject it if an ancestor is a file or, without ``parents``, is missing."""

@@ -46,6 +46,7 @@ from raftfs.server.service.files.uploading.upload_memory import ChunkReservation
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
+from raftfs.server.service.required_actions import is_bucket_missing
 from raftfs.server.state.chunks.uploads import find_upload, load_last_upload_chunks
 from raftfs.server.state.commands import (
     Append,
@@ -363,6 +364,8 @@ class UploadService:
             )
         if existing is not None:
             rejected |= existing.is_directory
+        elif parent is None and isinstance(command, CommitFile) and command.as_key:
+            rejected |= is_bucket_missing(command.path, self._reader)
         else:
             rejected |= not command.parents if parent is None else not parent.is_directory
         rejected |= command.if_match not in (None, existing and existing.revision)

@@ -1,0 +1,68 @@
+"""Writes of keys before data format 8 (releases up to 0.4.1).
+
+A write that creates its parents would also create a missing bucket, so it needs a transaction with a condition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from raftfs import errors
+from raftfs.client.api.transactions import Transaction
+from raftfs.client.http.responses import translate_if_absent_failure
+from raftfs.common import paths
+from raftfs.interfaces.s3.call import S3Call, translate_write_errors
+from raftfs.interfaces.s3.conditions import WriteCondition
+from raftfs.models import Entry
+from raftfs.models.transactions import (
+    Operation,
+    OperationResult,
+    Precondition,
+    TransactionRequest,
+    TransactionResult,
+)
+
+
+async def put(
+    call: S3Call, data: bytes, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
+) -> Entry | OperationResult:
+    with translate_write_errors(call.key):
+        try:  # the parent directory usually exists
+            return await call.store.write(
+                call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
+                if_match=condition.if_match, object_lock=call.requested_lock, public=call.writes_public,
+            )  # fmt: skip
+        except errors.ObjectLockNotEnabled:
+            await call.require_bucket()
+            raise
+        except errors.NotFound:
+            if paths.split(call.path)[0] == call.bucket_path:
+                raise await call.not_found_error() from None
+    changes = Transaction()
+    changes.write(
+        call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
+        if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
+    )  # fmt: skip
+    return (await _commit_if_bucket_exists(call, changes)).results[-1]
+
+
+async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
+    """Apply the operations in one transaction, provided that the bucket exists."""
+    return await _commit_if_bucket_exists(call, Transaction(TransactionRequest(operations=list(operations))))
+
+
+async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> TransactionResult:
+    others = list(changes.conditions)
+    changes.conditions = [Precondition(path=call.bucket_path, type="directory"), *others]
+    is_new = any(getattr(one, "if_absent", False) for one in changes.operations)
+    with translate_write_errors(call.key), translate_if_absent_failure(is_new):
+        try:
+            return await call.store.commit(changes)
+        except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself
+            await call.require_bucket()  # the denial may be that of creating the bucket
+            changes.conditions = others
+            return await call.store.commit(changes)
+        except errors.PreconditionFailed as error:
+            if errors.failed_condition(error) == 0:  # the condition that the bucket exists
+                raise await call.not_found_error() from None
+            raise
