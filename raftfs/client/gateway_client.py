@@ -360,7 +360,7 @@ class GatewayClient(AsyncClient):
             return found, header_names.CHECKS_S3_KEYS in response.headers
 
         target = f"/v1/tokens/{quote(name, safe='')}/s3"
-        request = Request("GET", target, headers={CHECKS_ACTIONS: "true"}, is_key_lookup=True)
+        request = Request("GET", target, headers={CHECKS_ACTIONS: "true"})
         return await self._transport.send(request, consume)
 
     async def first_entry_in_key_order(self, path: StorePath) -> Entry | None:

@@ -14,7 +14,9 @@ from yarl import URL
 
 from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.http.resume import ResumableUpload
+from raftfs.common.http.routes import ROUTES, Delivery, Route, find_route
 from raftfs.common.protocol.write_frames import FramedWrite
+from raftfs.errors import NoSuchRoute
 from raftfs.limits import INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -33,7 +35,6 @@ class Request:
     - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
     - ``is_held``: the server delays its response, so the caller has one of ``Transport.held_request_permits``.
     - ``is_probe``: a readiness probe, which must not wait for the connections of other requests.
-    - ``is_key_lookup``: a gateway reads an S3 secret. With many keys that is frequent, so it is routed like a file.
     - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
     - ``pending``: the first attempt, if it has already been sent.
     - ``on_retry``: called with the reason before each retry.
@@ -57,7 +58,14 @@ class Request:
     is_held: bool = False
     write: FramedWrite | None = None
     is_probe: bool = False
-    is_key_lookup: bool = False
+    route: Route = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "route", _route_of(self.target))
+
+    @property
+    def delivery(self) -> Delivery:
+        return self.route.delivery_of(self.method)
 
     @property
     def filenames(self) -> tuple[str | None, str | None]:
@@ -74,21 +82,21 @@ class Request:
     @property
     def is_small(self) -> bool:
         """True if the request concerns one small file or entry, which a server handles immediately."""
-        return not self.is_transfer and not self.target.startswith("/v1/transactions")
+        return not self.is_transfer and self.delivery is Delivery.QUICK
 
     @property
     def is_renewal(self) -> bool:
         """True if the request keeps a lease, an upload or a read hold from expiring."""
         if self.method == "HEAD":
-            return "hold" in self.query or ("peek" in self.query and self.target.startswith("/v1/uploads/"))
-        return self.method == "PATCH" and self.target.startswith("/v1/leases/")
+            return "hold" in self.query or ("peek" in self.query and self.route is ROUTES["upload"])
+        return self.method == "PATCH" and self.route is ROUTES["lease"]
 
     @property
     def may_write_chunks(self) -> bool:
         """True for a write whose data may have to be replicated to the members as chunks."""
         size = 0 if self.body is None else self.body.size
         is_long = size is None or size > INLINE_BYTES_MAX
-        return self.mutation and (is_long or self.target.startswith("/v1/compose") or "source" in self.query)
+        return self.mutation and (is_long or self.route is ROUTES["compose"] or "source" in self.query)
 
     def path_with_query(self, *, direct: bool = False) -> str:
         """Return the URL path and query string. With ``direct``, the query forbids forwarding a write to the leader."""
@@ -101,6 +109,14 @@ class Request:
 
     def url(self, endpoint: str, *, direct: bool = False) -> URL:
         return URL(endpoint + self.path_with_query(direct=direct), encoded=True)
+
+
+def _route_of(target: str) -> Route:
+    try:
+        name, _ = find_route(target)
+    except NoSuchRoute:  # the server reports it
+        return Route(target, {})
+    return ROUTES[name]
 
 
 def json_request(

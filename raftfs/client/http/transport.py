@@ -50,6 +50,7 @@ from raftfs.client.http.routing.stall_watch import StallWatch
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.options import DefaultDeadline, check_duration
+from raftfs.common.http.routes import ROUTES, Delivery
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult
@@ -86,12 +87,10 @@ Consumer: TypeAlias = Callable[[NodeResponse], Awaitable[T]]
 LimiterKind: TypeAlias = Literal["small", "upload", "download", "held", "locking", "renewal", "probe"]
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
 _ATTEMPT_FRACTION: Final = 2 / 3  # of a call's timeout, if there is another endpoint
-_LOCKING_ROUTES: Final = ("/v1/leases", "/v1/waiters/", "/v1/locks", "/v1/delegations")
 _NO_WATCH: Final = contextlib.nullcontext()
 # Servers reject a lease on the first two, and a caller who signs in has no permission for the lease yet.
 _ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader", "/v1/session", "/v1/providers")
 _INNER_RANGE: Final = re.compile(r"bytes=([1-9][0-9]*)-([0-9]+)")
-_MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/compose")
 
 
 class Observer(Protocol):
@@ -484,7 +483,7 @@ class Transport:
             return self.limiter("held")
         if request.is_renewal:
             return self.limiter("renewal")
-        if request.target.startswith(_LOCKING_ROUTES):
+        if request.route.locking:
             return self.limiter("locking")
         return self.limiter("upload" if long_body else "small")
 
@@ -542,7 +541,7 @@ class Transport:
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
-        reads_file = request.target.startswith("/v1/files/")
+        reads_file = request.route is ROUTES["files"]
         on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
         return LivenessWatch(
             self.channel.liveness, endpoint, idle_s, needed, deadline.end_s, extend, on_transfer=on_transfer
@@ -617,7 +616,7 @@ def _exceeds_frame(byte_range: str) -> bool:
 def _multiplexable_body(request: Request) -> bytes | None:
     """Return the request's body, or None if the request cannot use a multiplexed connection."""
     body = request.body
-    if request.upload is not None or not (request.target.startswith(_MULTIPLEXED_ROUTES) or request.is_key_lookup):
+    if request.upload is not None or request.delivery is Delivery.ENDPOINT:
         return None
     if body is None:
         return None if _exceeds_frame(request.headers.get("Range", "")) else b""

@@ -1,4 +1,4 @@
-"""The route table: paths, methods and required permissions, shared by nodes, frontends, metrics and the audit log.
+"""The route table: paths, methods, permissions and delivery, shared by clients, servers, metrics and the audit log.
 Parameters and responses are declared with the handlers (``raftfs.server.api.protocol.operations``)."""
 
 from __future__ import annotations
@@ -24,17 +24,34 @@ class RequiredAccess(Enum):
     ADMIN = "an administrator of the whole tree; for changes that are no commands of the replicated state"
 
 
+class Delivery(Enum):
+    """How a client sends one method of a route. A direct attempt that times out is repeated at the endpoints."""
+
+    ENDPOINT = "over HTTP to a configured endpoint: it is rare, concerns that server, or needs its own connection"
+    QUICK = "to a member, in a frame if it fits; one lookup or commit, which gets CLIENT_SHORTCUT_S_MAX"
+    SLOW = "like QUICK, but it may wait for a thread or for other writes, so it gets CLIENT_SHORTCUT_IDLE_S"
+
+
 class Route(NamedTuple):
     """One route of the API. ``path`` uses OpenAPI syntax: ``{path}`` matches any file path, and other parameters match
     one component. ``pattern`` is a regular expression with one group, for cases that ``path`` cannot express. An
     ``endless`` response streams until either side ends it, and sends data at least every WATCH_HEARTBEAT_S. The leader
-    delays the response to a ``held`` request on purpose, by up to LEASE_HOLD_S_MAX."""
+    delays the response to a ``held`` request on purpose, by up to LEASE_HOLD_S_MAX. ``quick`` and ``slow`` list the
+    methods with that ``Delivery``. In a client, ``locking`` requests never wait for those of other routes."""
 
     path: str
     methods: Mapping[str, RequiredAccess]
     pattern: str = ""
     endless: bool = False
     held: bool = False
+    quick: str = ""
+    slow: str = ""
+    locking: bool = False
+
+    def delivery_of(self, method: str) -> Delivery:
+        if method in self.quick:
+            return Delivery.QUICK
+        return Delivery.SLOW if method in self.slow else Delivery.ENDPOINT
 
 
 def _by_path(*methods: str) -> dict[str, RequiredAccess]:
@@ -49,8 +66,16 @@ _READ_ANY_GRANT: Final = {"GET": RequiredAccess.RIGHTS, "HEAD": RequiredAccess.R
 _POST_PATHS: Final = {"POST": RequiredAccess.PATHS}
 
 ROUTES: Final = {
-    "files": Route("/v1/files/{path}", _READ_PATHS | _by_path("PUT", "PATCH", "DELETE")),
-    "dirs": Route("/v1/dirs/{path}", _READ_PATHS | _by_path("PUT", "DELETE"), "/v1/dirs(/.*|)"),
+    "files": Route(
+        "/v1/files/{path}", _READ_PATHS | _by_path("PUT", "PATCH", "DELETE"), quick="GET HEAD PUT PATCH DELETE"
+    ),
+    "dirs": Route(
+        "/v1/dirs/{path}",
+        _READ_PATHS | _by_path("PUT", "DELETE"),
+        "/v1/dirs(/.*|)",
+        quick="HEAD PUT DELETE",
+        slow="GET",
+    ),
     "thumbnails": Route("/v1/thumbnails/{path}", _READ_PATHS),
     "archive": Route("/v1/archive/{path}", _READ_PATHS, "/v1/archive(/.*|)"),
     "export": Route("/v1/export", _READ_PATHS),
@@ -59,31 +84,32 @@ ROUTES: Final = {
     "export/ranges": Route("/v1/export/ranges", _READ_PATHS),
     "export/versions": Route("/v1/export/versions", _READ_PATHS),
     "export/written": Route("/v1/export/written", _READ_PATHS),
-    "uploads": Route("/v1/uploads", _OPTIONS_PUBLIC | _by_path("GET", "POST", "PUT")),
+    "uploads": Route("/v1/uploads", _OPTIONS_PUBLIC | _by_path("GET", "POST", "PUT"), slow="GET POST"),
     "upload": Route(
         "/v1/uploads/{upload}",
         _OPTIONS_PUBLIC | _by_path("GET", "HEAD", "PATCH", "DELETE"),
         f"/v1/uploads/({UPLOAD_NAME.pattern})",
+        slow="DELETE",
     ),
-    "rename": Route("/v1/rename", _POST_PATHS),
-    "copy": Route("/v1/copy", _POST_PATHS),
-    "public": Route("/v1/public", _POST_PATHS),
+    "rename": Route("/v1/rename", _POST_PATHS, slow="POST"),
+    "copy": Route("/v1/copy", _POST_PATHS, slow="POST"),
+    "public": Route("/v1/public", _POST_PATHS, slow="POST"),
     "undelete": Route("/v1/undelete", _POST_PATHS),
-    "forget": Route("/v1/forget", _POST_PATHS),
-    "version-tags": Route("/v1/version-tags", _POST_PATHS),
+    "forget": Route("/v1/forget", _POST_PATHS, slow="POST"),
+    "version-tags": Route("/v1/version-tags", _POST_PATHS, slow="POST"),
     "changes": Route("/v1/changes", {"GET": RequiredAccess.ADMIN}),
     "undo": Route("/v1/undo", {"POST": RequiredAccess.ADMIN}),
-    "compose": Route("/v1/compose", _POST_PATHS),
-    "transactions": Route("/v1/transactions", _POST_PATHS),
-    "history": Route("/v1/history/{path}", _READ_PATHS),
+    "compose": Route("/v1/compose", _POST_PATHS, quick="POST"),
+    "transactions": Route("/v1/transactions", _POST_PATHS, slow="POST"),
+    "history": Route("/v1/history/{path}", _READ_PATHS, slow="GET"),
     "history-policies": Route("/v1/history-policies", _READ_ANY_GRANT),
     "history-policy": Route("/v1/history-policies/{path}", _READ_PATHS | _by_path("PUT", "DELETE")),
     "buckets": Route("/v1/buckets", _READ_ANY_GRANT),
     "bucket": Route("/v1/buckets/{name}", _READ_PATHS | _by_path("PUT", "PATCH", "DELETE")),
     "object-lock/all": Route("/v1/object-lock", _READ_ANY_GRANT),
     "object-lock": Route("/v1/object-lock/{path}", _by_path("PUT")),
-    "retention": Route("/v1/retention", _READ_PATHS | _POST_PATHS),
-    "legal-hold": Route("/v1/legal-hold", _POST_PATHS),
+    "retention": Route("/v1/retention", _READ_PATHS | _POST_PATHS, slow="POST"),
+    "legal-hold": Route("/v1/legal-hold", _POST_PATHS, slow="POST"),
     "watch": Route("/v1/watch", {"GET": RequiredAccess.PATHS}, endless=True),
     "bookmark": Route("/v1/bookmark", {"GET": RequiredAccess.RIGHTS}),
     "quotas/all": Route("/v1/quotas", _READ_ANY_GRANT),
@@ -94,7 +120,7 @@ ROUTES: Final = {
     "snapshot": Route("/v1/snapshots/{name}", {"DELETE": RequiredAccess.PATHS}),
     "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "token": Route("/v1/tokens/{name}", {"DELETE": RequiredAccess.PATHS}),
-    "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}),
+    "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}, quick="GET"),
     "access-policies": Route("/v1/access-policies", {"GET": RequiredAccess.ADMIN}),
     "access-policy": Route("/v1/access-policies/{name}", {"GET": RequiredAccess.ADMIN, **_by_path("PUT", "DELETE")}),
     "users": Route("/v1/users", {"GET": RequiredAccess.ADMIN}),
@@ -119,12 +145,12 @@ ROUTES: Final = {
     "shares": Route("/v1/shares", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "share": Route("/v1/shares/{name}", {"DELETE": RequiredAccess.PATHS}),
     "policy": Route("/v1/policies/{name}", _by_path("GET", "PUT", "DELETE")),
-    "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}),
-    "lease": Route("/v1/leases/{name}", _by_path("PATCH", "DELETE"), "/v1/leases/(.*)"),
-    "waiters": Route("/v1/waiters/{name}", _by_path("POST", "DELETE"), "/v1/waiters/(.*)", held=True),
-    "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
-    "delegations": Route("/v1/delegations", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
-    "delegations/return": Route("/v1/delegations/return", _POST_PATHS),
+    "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}, locking=True),
+    "lease": Route("/v1/leases/{name}", _by_path("PATCH", "DELETE"), "/v1/leases/(.*)", locking=True),
+    "waiters": Route("/v1/waiters/{name}", _by_path("POST", "DELETE"), "/v1/waiters/(.*)", held=True, locking=True),
+    "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}, locking=True),
+    "delegations": Route("/v1/delegations", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}, locking=True),
+    "delegations/return": Route("/v1/delegations/return", _POST_PATHS, locking=True),
     "follow": Route("/v1/follow", {"GET": RequiredAccess.RIGHTS}),
     "follow/lag": Route("/v1/follow/lag", _POST_PATHS),
     "follow/changes": Route("/v1/follow/changes", _by_path("GET")),
@@ -137,7 +163,7 @@ ROUTES: Final = {
     "local-reads/barrier": Route("/v1/local-reads/barrier", _by_path("GET")),  # not ADMIN, which has its own barrier
     "local-reads/heartbeat": Route("/v1/local-reads/heartbeat", {"GET": RequiredAccess.ADMIN}),
     "counters": Route("/v1/counters", _POST_PATHS),
-    "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),
+    "whoami": Route("/v1/whoami", _READ_AUTHENTICATED, quick="GET"),
     "cluster": Route("/v1/cluster", _READ_AUTHENTICATED),
     # Public, because forwarders look up the leader without a token of their own.
     "cluster/leader": Route("/v1/cluster/leader", {**_READ_PUBLIC, "POST": RequiredAccess.ADMIN}),

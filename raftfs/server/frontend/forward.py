@@ -6,14 +6,13 @@ import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
 from functools import partial
-from typing import Final
 
 import aiohttp
 
 from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names, json_response
-from raftfs.common.http.routes import ROUTES
+from raftfs.common.http.routes import ROUTES, Delivery
 from raftfs.common.net.file_parts import SocketPart
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
@@ -22,8 +21,6 @@ from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, buffer_response, end_to_end_headers, forward_headers
 from raftfs.server.frontend.write_forwarding import ForwardedWrite, LocalWriter, PendingFastPathAttempt
-
-_FRAMED_ROUTES: Final = ("files", "dirs")  # their short read responses may arrive in a frame
 
 
 class Forwarder:
@@ -63,7 +60,7 @@ class Forwarder:
         if leader_first and self.directory.known_leader() is None:
             await self.directory.find_leader()
         is_linearizable = _is_linearizable(request)
-        if is_linearizable and request.route in _FRAMED_ROUTES:
+        if is_linearizable and _is_framed(request):
             self.directory.refresh_leader_in_background(request.clock())
         tried: set[str] = set()
         last: Response | None = None
@@ -121,7 +118,7 @@ class Forwarder:
         async with asyncio.timeout(min(silence_s, left_s)) as timeout:
             extend = partial(extend_timeout, timeout, request.deadline)
             with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
-                if request.route in _FRAMED_ROUTES:
+                if _is_framed(request):
                     return await upstream.send_prefer_multiplexed(
                         node, request.method, request.target, headers, pending=future
                     )
@@ -143,11 +140,16 @@ class Forwarder:
         return Response(body, status=response.status, headers=end_to_end_headers(response))
 
 
+def _is_framed(request: Request) -> bool:
+    """Return True if a short response to this read may arrive in a frame."""
+    return ROUTES[request.route].delivery_of(request.method) is not Delivery.ENDPOINT
+
+
 def _is_relayed_whole(request: Request, response: BufferedResponse) -> bool:
     """A streamed listing would not fit into a frame, so a gateway would have to request it again over HTTP. Long file
     content is passed on whole so that the server can move it to the disk if the client is slow."""
     is_long = response.content_length > limits.WRITE_SLICE_BYTES
-    return request.route == "dirs" or (is_long and request.frame_bytes_max is None)
+    return request.route != "files" or (is_long and request.frame_bytes_max is None)
 
 
 def _is_linearizable(request: Request) -> bool:

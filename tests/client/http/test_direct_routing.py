@@ -104,6 +104,18 @@ async def test_gateway_client_lists_keys_at_the_leader(site: ScriptedCluster) ->
     assert (len(site.frontend.seen), len(site.leader.seen)) == (REQUESTS_TO_ROUTE - 2, 2)
 
 
+async def test_rename_and_plain_listing_bypass_the_frontend(site: ScriptedCluster, fs: AsyncClient) -> None:
+    await site.write_until_routed(fs)
+    site.play(entry(200))
+    await fs.rename("/f", "/g")
+    assert [seen.target for seen in site.leader.seen] == ["/v1/rename?forward=never"]
+    site.play(content(b'{"entries": [], "next": null, "revision": 1}'))
+    assert [one async for one in fs.list("/d")] == []
+    assert not site.frontend.seen
+    assert [one async for one in fs.list("/d", recursive=True)] == []
+    assert len(site.frontend.seen) == 1
+
+
 async def test_read_only_gateway_client_discovers_a_new_leader(
     site: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,9 +9,10 @@ from urllib.parse import urlencode
 import pytest
 
 from raftfs.common.http import HttpMetrics, Request, Response
-from raftfs.common.http.routes import RequiredAccess
+from raftfs.common.http.routes import ROUTES, RequiredAccess
 from raftfs.server.api.openapi import document
 from raftfs.server.api.protocol.operations import ApiOperation, all_operations, operation
+from raftfs.server.api.protocol.parameters import FORWARD
 from tests.server.api.calls import ApiDriver
 
 OPERATIONS = list(all_operations())
@@ -116,3 +117,10 @@ async def test_only_anonymous_downloads_of_public_files_ignore_unknown_parameter
     assert (await api("GET", "files/logo?v=2", Authorization="Bearer raftfs_x"))[0] == 400
     assert (await api("DELETE", "files/logo?v=2"))[0] == 400
     assert (await api("GET", "files/private?v=2"))[0] == 400
+
+
+def test_direct_methods_exist_and_their_writes_can_forbid_forwarding() -> None:
+    declared = {(one.route, one.method): one for one in all_operations()}
+    for name, route in ROUTES.items():
+        for method in f"{route.quick} {route.slow}".split():
+            assert FORWARD in declared[name, method].query or method in ("GET", "HEAD"), (name, method)

@@ -24,6 +24,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.routing.member_ranking import MemberRanking
 from raftfs.client.options import Options
 from raftfs.common.backoff import Backoff
+from raftfs.common.http.routes import Delivery
 from raftfs.common.outgoing.sessions import NodeResponse
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress
@@ -65,8 +66,7 @@ async def check_endpoint_path(endpoint: str, probe: Callable[[str], Awaitable[Ur
 
 _CLOSED_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
 _DISCOVERY_FRACTION: Final = 1 / 3  # of a call's timeout
-_DIRECT_READS: Final = "/v1/files/"
-_DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
+_SCAN_PARAMETERS: Final = frozenset({"recursive", "glob", "removed", "cursor", "revision", "time_ms"})
 
 
 class DirectRouter:
@@ -130,7 +130,9 @@ class DirectRouter:
 
     def record_latency(self, request: Request, member_url: str, latency_s: float) -> None:
         """Record the duration of a direct attempt, whatever its result."""
-        if not request.mutation and (ranking := self._rankings.get(_accepts_stale_data(request))) is not None:
+        if request.mutation or request.delivery is not Delivery.QUICK:  # a listing's time depends on its length
+            return
+        if (ranking := self._rankings.get(_accepts_stale_data(request))) is not None:
             ranking.record(member_url, latency_s)
 
     def record_failure(self, member_url: str) -> None:
@@ -226,12 +228,13 @@ class DirectRouter:
 def can_route_directly(request: Request) -> bool:
     """Return True if a request may bypass the endpoints. Server-specific and slow requests may not, nor may streamed
     bodies, because a frontend buffers more of a stream for retries than the client does."""
+    if request.delivery is Delivery.ENDPOINT and request.upload is None:
+        return False
     if request.mutation:
-        is_direct = request.upload is not None or request.target.startswith(_DIRECT_WRITES)
-        return is_direct and (request.body is None or isinstance(request.body, SeekableBody))
-    is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
-    is_key_listing = request.query.get("order") == "keys"  # other listings may scan far more entries than they return
-    return is_entry or is_key_listing or request.is_key_lookup or request.target.startswith(_DIRECT_READS)
+        return request.body is None or isinstance(request.body, SeekableBody)
+    if request.delivery is Delivery.QUICK or request.query.get("order") == "keys":
+        return True
+    return _SCAN_PARAMETERS.isdisjoint(request.query)  # such a listing is long, or may scan far more than it returns
 
 
 def _is_large_transfer(request: Request) -> bool:
