@@ -46,6 +46,19 @@ class Precondition(_Request):
         return self
 
 
+class ObjectConditionRequest(_Request):
+    """What S3's conditional headers require of a file. Its S3 ETag, without quotes, must be among ``etags`` and not
+    among ``other_etags``; ``*`` stands for any. Its modification time, in whole seconds since 1970, must be from
+    ``modified_from_s`` to ``modified_until_s``. Requires data format 8.
+    """
+
+    etags: list[str] | None = None
+    other_etags: list[str] | None = None
+    size: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
+    modified_from_s: int | None = Field(default=None, ge=-CLOCK_MS_MAX, le=CLOCK_MS_MAX)
+    modified_until_s: int | None = Field(default=None, ge=-CLOCK_MS_MAX, le=CLOCK_MS_MAX)
+
+
 class _Importable(_Request):
     version_id: _VersionId | None = None
 

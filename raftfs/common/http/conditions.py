@@ -51,11 +51,19 @@ def etag_matches(name: str, text: str, etag: str) -> bool:
 
 
 def etag_matches_leniently(text: str, etag: str) -> bool:
-    """Return True if ``text`` is ``*`` or a list that contains ``etag``, regardless of quotes, which many clients omit,
-    and of the prefix of a weak ETag, which proxies add when they compress a response."""
+    """Return True if ``text`` is ``*`` or a list that contains ``etag``."""
     if text.strip() == "*":
         return True
-    return etag.strip('"') in (tag.strip().removeprefix("W/").strip('"') for tag in text.split(","))
+    return etag.strip('"') in split_etags(text)
+
+
+def split_etags(text: str) -> list[str]:
+    """Return the ETags of a header without quotes, which many clients omit, and without the prefix of a weak ETag,
+    which proxies add when they compress a response. Only a lone, unquoted ``*`` is the wildcard."""
+    if text.strip() == "*":
+        return ["*"]
+    tags = (tag.strip().removeprefix("W/").strip('"') for tag in text.split(","))
+    return [tag for tag in tags if tag != "*"]
 
 
 def if_range_matches(headers: Headers, etag: str) -> bool:

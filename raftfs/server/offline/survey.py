@@ -261,7 +261,9 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
 
 def _describe_command(command: commands.Command, result: Result) -> tuple[list[str], str]:
     """Return the paths of a command and a human-readable description."""
-    if isinstance(command, commands.CommitChunk):
+    if isinstance(command, commands.CopyVersion):
+        command = commands.Copy(command.source.path, command.file.path)
+    if isinstance(command, commands.CommitChunk | commands.CompleteMultipart):
         command = command.file
     if isinstance(command, commands.UploadChunk) and result.upload is not None and result.code is Code.OK:
         path = result.upload.path

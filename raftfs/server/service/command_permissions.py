@@ -54,8 +54,13 @@ class CommandAuthorizer:
                 yield from self._permissions_for_parents(command.path, command.parents)
                 if command.upload is not None:
                     yield from self._permissions_to_upload(command.upload)
-            case commands.CommitChunk():
+                if isinstance(command, commands.CommitFile) and command.condition is not None:
+                    yield required_actions.STAT, command.path  # the result reveals the file's ETag
+            case commands.CommitChunk() | commands.CompleteMultipart():
                 yield from self._required_permissions(command.file)
+            case commands.CopyVersion():
+                yield from self._required_permissions(command.file)
+                yield required_actions.to_copy_from(command.source), command.source.path
             case commands.PatchFile():
                 yield from self._required_permissions(command.file)
                 for source in command.file.sources:

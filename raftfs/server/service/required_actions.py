@@ -50,6 +50,12 @@ def to_write(lock: ObjectLock | None, *, is_public: bool = False) -> str:
     return ",".join(actions)
 
 
+def to_copy_from(source: commands.CopySource) -> str:
+    if source.version_id and not source.must_be_current:
+        return "get,get-versions"
+    return "get"
+
+
 def to_configure(names: Iterable[str], *, is_new_bucket: bool = False) -> str:
     actions = set()
     for name in names:

@@ -264,7 +264,7 @@ def min_format_for_command(command: c.Command) -> int:
     """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
     release would ignore such a field and act as if it had the default."""
     needed = max(command.properties.since, _min_format_for_fields(command))
-    if isinstance(command, (c.PatchFile, c.CommitChunk)):
+    if isinstance(command, c.WrappedWrite):
         needed = max(needed, min_format_for_command(command.file))
     elif isinstance(command, c.UploadBegin) and command.plan is not None:
         needed = max(needed, _min_format_for_fields(command.plan))

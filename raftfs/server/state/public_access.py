@@ -6,6 +6,7 @@ The functions decide which of them are in effect. ``PublicAccessGuard`` rejects 
 from __future__ import annotations
 
 import sqlite3
+from typing import get_args
 
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import PublicAccessBlock
@@ -16,15 +17,14 @@ from raftfs.server.state.access.shares import find_public_shares
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import (
     Code,
-    CommitChunk,
     CommitFile,
     Copy,
-    PatchFile,
     Result,
     SetBucketPolicy,
     SetPublic,
     Share,
     ShareCreate,
+    WrappedWrite,
 )
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
@@ -92,8 +92,7 @@ class PublicAccessGuard:
     def checks(self) -> dict[type, Check]:
         return {
             CommitFile: self._commit_file,
-            CommitChunk: self._commit_inner_file,
-            PatchFile: self._commit_inner_file,
+            **dict.fromkeys(get_args(WrappedWrite), self._commit_inner_file),
             Copy: self._copy,
             SetPublic: self._set_public,
             ShareCreate: self._create_share,
@@ -105,7 +104,7 @@ class PublicAccessGuard:
             self._check_file(command)
         return handler(command)
 
-    def _commit_inner_file(self, handler: Handler, command: CommitChunk | PatchFile) -> Result:
+    def _commit_inner_file(self, handler: Handler, command: WrappedWrite) -> Result:
         self._check_file(command.file)
         return handler(command)
 

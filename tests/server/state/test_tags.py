@@ -12,7 +12,7 @@ COMMAND_TAGS = """
     LeaseAcquire LeaseRelease LeaseRenew LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename
     ReplaceChunk Seal SetClock SetCorsOrigins SetLegalHold SetLifecycle SetLockConfiguration SetMetadata SetPolicy
     SetQuota SetRetention SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate
-    RecordTokenUse
+    RecordTokenUse CompleteMultipart CopyVersion
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreateDependentKey CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
     DeleteAccessPolicy SetAccessPolicy SetUser UpdateServiceAccount

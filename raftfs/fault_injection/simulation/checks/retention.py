@@ -401,14 +401,14 @@ def _list_files(reader: Reader, revision: int) -> dict[str, c.Stat]:
 
 
 def _is_imported(operation: c.Command) -> bool:
-    file = operation.file if isinstance(operation, c.PatchFile | c.CommitChunk) else operation
+    file = operation.file if isinstance(operation, c.WrappedWrite) else operation
     return isinstance(file, c.CommitFile) and file.imported is not None
 
 
 def _requested_lock(operations: Sequence[c.Command], path: str) -> ObjectLock | None:
     """Return the lock that a command requests for the version that it leaves at ``path``. Return None if it need not
     lock that version, or if that depends on the intermediate states of a transaction."""
-    writes = [one.file if isinstance(one, c.PatchFile | c.CommitChunk) else one for one in operations]
+    writes = [one.file if isinstance(one, c.WrappedWrite) else one for one in operations]
     match last := next((one for one in reversed(writes) if not isinstance(one, c.SetMetadata | c.SetPublic)), None):
         case c.Forget():
             return None

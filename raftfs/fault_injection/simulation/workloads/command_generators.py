@@ -228,11 +228,35 @@ def _import_versions(s: CommandSource) -> Script:
 def _commit_file(s: CommandSource) -> Script:
     if s.is_new_option_set():
         yield from _import_versions(s)
+    elif s.is_new_option_set():
+        yield replace(_inline_write(s), condition=_object_condition(s))
     elif s.often():
         yield _inline_write(s)
     else:
         chunks = s.data(), s.pick(s.data(), b"a chunk that files share")
         yield s.new_file(sum(map(len, chunks)), upload=(yield from s.upload(*chunks)))
+
+
+def _object_condition(s: CommandSource) -> c.ObjectCondition:
+    etag = f"{s.stat().contents_revision:032x}-0"
+    return c.ObjectCondition(["*" if s.often() else etag], s.rarely([etag]))
+
+
+def _copy_version(s: CommandSource) -> c.CopyVersion:
+    stat = s.stat()
+    path = s.file_with_versions()
+    current = c.CopySource(stat.path, revision=s.rarely(stat.revision), condition=s.rarely(_object_condition(s)))
+    named = c.CopySource(path, s.version_id(path), must_be_current=not s.often())
+    return c.CopyVersion(s.new_file(0), s.pick(current, named), s.pick(False, True), s.pick(False, True))
+
+
+def _complete_multipart(s: CommandSource) -> Script:
+    multipart_id = s.rng.randbytes(8).hex()
+    data = s.data()
+    file = s.new_file(len(data), upload=(yield from s.upload(data)))
+    for name in (f"s3u-{multipart_id}", f"s3b-{multipart_id}-1"):
+        yield c.UploadBegin(s.rarely(s.file()) or file.path, s.duration_ms(), name)
+    yield c.CompleteMultipart(file, multipart_id)
 
 
 def _inline_append(s: CommandSource) -> c.Append:
@@ -715,6 +739,8 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     **OPERATION_GENERATORS,
     c.CommitFile: _commit_file,
     c.CommitChunk: lambda s: c.CommitChunk(s.new_file(len(data := s.data())), s.chunk(data), _MEMBERS),
+    c.CopyVersion: _copy_version,
+    c.CompleteMultipart: _complete_multipart,
     c.Append: _append,
     c.Transaction: _transactions,
     c.UploadBegin: lambda s: s.upload(),

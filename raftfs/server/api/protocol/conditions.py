@@ -14,7 +14,8 @@ from raftfs.common.http import proxies
 from raftfs.common.http.conditions import etag_matches, first_failed_condition, has_conditions, parse_etags
 from raftfs.common.http.header_names import etag
 from raftfs.errors import InvalidRequest, PreconditionFailed
-from raftfs.server.state.commands import Stat
+from raftfs.models.transactions import ObjectConditionRequest
+from raftfs.server.state.commands import ObjectCondition, Stat
 
 _REVISION_ETAG: Final = re.compile(r'"r([1-9][0-9]{0,18})"')
 
@@ -80,3 +81,9 @@ def reject_date_conditions(headers: Headers) -> None:
     ignored if If-Match is present, and If-Modified-Since never applies to writes (RFC 9110, 13.1)."""
     if "If-Unmodified-Since" in headers and "If-Match" not in headers:
         raise InvalidRequest("If-Unmodified-Since is not supported on writes; use If-Match with the ETag")
+
+
+def to_object_condition(body: ObjectConditionRequest | None) -> ObjectCondition | None:
+    if body is None:
+        return None
+    return ObjectCondition(body.etags, body.other_etags, body.size, body.modified_from_s, body.modified_until_s)

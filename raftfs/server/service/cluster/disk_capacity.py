@@ -41,6 +41,8 @@ _WithoutFileData = commands.Undelete | commands.Remove | commands.MakeDirectory 
 def needs_free_space(command: Command) -> bool:
     if isinstance(command, commands.Transaction):
         return any(map(needs_free_space, command.operations))
+    if isinstance(command, commands.CompleteMultipart):
+        return needs_free_space(command.file)
     if command.properties.space is Space.FOR_INLINE_DATA:
         assert isinstance(command, commands.CommitFile | commands.Append)
         return command.upload is None
@@ -75,6 +77,8 @@ def _is_needed_to_promote_standby(command: Command) -> bool:
 def _inline_bytes(command: Command) -> int:
     if isinstance(command, commands.CommitFile | commands.Append):
         return len(command.data or b"")
+    if isinstance(command, commands.CompleteMultipart):
+        return _inline_bytes(command.file)
     if isinstance(command, commands.PatchFile):
         return sum(len(patch.data) for patch in command.patches)
     return sum(map(_inline_bytes, command.operations)) if isinstance(command, commands.Transaction) else 0

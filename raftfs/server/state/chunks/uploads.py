@@ -219,6 +219,16 @@ class Uploads:
         self._delete_upload(upload.id, self._rows_per_command())
         return Result(Code.OK, self._meta.revision)
 
+    def abort_with_parts(self, upload: UploadState, prefixes: Sequence[str]) -> None:
+        """Delete an upload, and a bounded number of those to the same path whose names have one of the prefixes."""
+        budget = self._rows_per_command()
+        budget -= self._delete_upload(upload.id, budget)
+        query = "SELECT id, path FROM upload WHERE name >= ? AND name < ? ORDER BY name LIMIT ?"
+        for prefix in prefixes:
+            for part, path in self._db.execute(query, (prefix, prefix + "\x7f", max(budget, 0))).fetchall():
+                if budget > 0 and path == upload.path:
+                    budget -= 1 + self._delete_upload(part, budget)
+
     def delete_expired_uploads(self, command: UploadExpire) -> Result:
         budget = self._rows_per_command()
         query = "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY expires_at_ms, id LIMIT ?"

@@ -33,6 +33,7 @@ from raftfs.server.state.commands import (
     Transaction,
 )
 from raftfs.server.state.files.attributes import is_modified_by_old_mount, metadata_after_write, without_stale_ctime
+from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
 from raftfs.server.state.files.version_id_source import VersionIdSource
 from raftfs.server.state.queries.deleted_entries import record_removal
@@ -151,6 +152,8 @@ class FileTree:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
             require_revision_matches(command.path, old, command.if_match)
+        if command.condition is not None:
+            require_condition(namespace.to_stat(command.path, require_existing(command.path, old)), command.condition)
         if command.if_absent and old is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{command.path} already exists")
         self.check_quota(command.path, resolved, Usage(1, command.size))
@@ -228,10 +231,11 @@ class FileTree:
         return original._replace(metadata=namespace.encode_record(VersionRecord(0, metadata)))
 
     def _can_use_fast_create(self, command: CommitFile) -> bool:
-        """Return True if the command has inline data and no ``if_match``, and no quota exists that could reject it."""
+        """Return True if the command has inline data and needs no existing file, and no quota could reject it."""
         if command.as_key and bucket_of(command.path) is None:
             return False
-        return command.data is not None and command.if_match is None and not self.quotas.has_any_quota
+        needs_file = command.if_match is not None or command.condition is not None
+        return command.data is not None and not needs_file and not self.quotas.has_any_quota
 
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""

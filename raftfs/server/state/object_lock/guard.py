@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
+from typing import get_args
 
 import msgspec
 
@@ -46,8 +47,7 @@ class ObjectLockGuard:
         return {
             commands.CommitFile: self._write,
             commands.Append: self._write,
-            commands.CommitChunk: self._write_part,
-            commands.PatchFile: self._write_part,
+            **dict.fromkeys(get_args(commands.WrappedWrite), self._write_part),
             commands.UploadBegin: self._begin_upload,
             commands.SetMetadata: self.set_metadata,
             commands.SetPublic: self._set_public,
@@ -73,7 +73,7 @@ class ObjectLockGuard:
             return handler(command)
         return self._put(partial(handler, command), command.path, command.lock, replaces_trees=False)
 
-    def _write_part(self, handler: Handler, command: commands.CommitChunk | commands.PatchFile) -> Result:
+    def _write_part(self, handler: Handler, command: commands.WrappedWrite) -> Result:
         if command.file.lock is None and not self._concerns(command.file.path):
             return handler(command)
         return self._put(partial(handler, command), command.file.path, command.file.lock, replaces_trees=False)

@@ -25,9 +25,11 @@ from raftfs.server.state.commands import (
     Command,
     CommitChunk,
     CommitFile,
+    CompleteMultipart,
     ConfigureBucket,
     ConfigureObjectLock,
     Copy,
+    CopyVersion,
     Forget,
     ImportDirectory,
     ImportRemoval,
@@ -98,7 +100,7 @@ def describe_change(command: Command, result: Result) -> Change:
     """Return the change of a command that advanced the revision, omitting implicitly created parent directories."""
     source, code = None, result.code
     match command:
-        case CommitFile() | CommitChunk() | PatchFile() | Append():
+        case CommitFile() | CommitChunk() | PatchFile() | CopyVersion() | CompleteMultipart() | Append():
             kind, code = ("created" if code is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"

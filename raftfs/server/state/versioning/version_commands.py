@@ -40,7 +40,7 @@ class VersionCommandHandler:
     def checks(self) -> dict[type, Check]:
         return {Forget: self._forget}
 
-    def _find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
+    def find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
         check_path(path, self._meta.rules)
         rows_max = self._meta.rules.undelete_rows_max
         settled = self._tree.revision_before_command
@@ -61,7 +61,7 @@ class VersionCommandHandler:
         revisions = set(command.revisions)
         id_by_revision = dict[int, str]()
         if command.version_ids:
-            for version_id, found in self._find(command.path, command.version_ids).items():
+            for version_id, found in self.find(command.path, command.version_ids).items():
                 revisions |= found.revisions
                 id_by_revision[found.entry.revision] = version_id
             if not revisions:
@@ -129,7 +129,7 @@ class VersionCommandHandler:
         return self._amend(command.path, span, replace(record, metadata=metadata))
 
     def _require_version(self, path: str, version_id: str) -> VersionSpan:
-        found = self._find(path, [version_id]).get(version_id)
+        found = self.find(path, [version_id]).get(version_id)
         if found is None:
             raise Rejected(Code.NOT_FOUND, f"{path} has no version {version_id!r}")
         if isinstance(found.entry, Removal):

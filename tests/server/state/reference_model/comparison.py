@@ -28,12 +28,16 @@ from raftfs.server.state.commands import (
     CommitChunk,
     CommitFile,
     CompactAppends,
+    CompleteMultipart,
     Condition,
     ContentRange,
     Copy,
+    CopySource,
+    CopyVersion,
     Envelope,
     Forget,
     MakeDirectory,
+    ObjectCondition,
     Page,
     Prune,
     Remove,
@@ -86,11 +90,13 @@ times = st.one_of(st.integers(0, 5_000), st.integers(0, 2 * IDEMPOTENCY_KEY_AGE_
 keys = st.one_of(st.none(), st.none(), st.sampled_from(["k1", "k2", "k3"]))
 fingerprints = st.sampled_from([b"f", b"f", b"g"])
 upload_ids = st.integers(1, 12)
-upload_names = st.sampled_from([None, None, None, "u"])
+upload_names = st.sampled_from([None, None, None, "s3u-id"])
 chunks = st.sampled_from([chunk(1), chunk(2), chunk(3), chunk(1), chunk(2), chunk(50, 200)])
 metadata = st.dictionaries(st.sampled_from(["k", "ctime", "mtime"]), st.sampled_from(["v", "w"]), max_size=2)
 sizes = st.sampled_from([100, 100, 200, 0])
 snapshots = st.sampled_from(["s", "t"])
+etags = st.one_of(st.none(), st.just(["*"]), st.integers(1, 10).map(lambda revision: [f"{revision:032x}-0"]))
+object_conditions = st.one_of(st.none(), st.builds(ObjectCondition, etags, size=st.sampled_from([None, 0, 100])))
 waits = st.sampled_from([0, 1_000, 500_000, 90_000_000])
 
 
@@ -121,6 +127,7 @@ commit_fields: dict[str, st.SearchStrategy[Any]] = {
     "metadata": metadata,
     "content_type": st.sampled_from(["text/plain", "application/octet-stream"]),
     "if_match": revisions,
+    "condition": object_conditions,
     "if_absent": st.booleans(),
     "parents": st.booleans(),
     "sources": st.one_of(
@@ -139,6 +146,13 @@ commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(commits, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **commit_fields),
     st.builds(commits, data=st.none(), upload=upload_ids, size=sizes, **commit_fields),
     chunk_commits(is_simple=False),
+    st.builds(
+        CopyVersion,
+        st.builds(CommitFile, size=st.just(0), **commit_fields),
+        st.builds(CopySource, paths_or_root, revision=revisions, condition=object_conditions),
+        replace_metadata=st.booleans(),
+    ),
+    st.builds(lambda path: CompleteMultipart(CommitFile(path, 1, b"x", parents=True), "id"), paths),
     st.builds(appends, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **append_fields),
     st.builds(appends, data=st.none(), upload=upload_ids, size=sizes, **append_fields),
     st.builds(
@@ -177,6 +191,7 @@ simple_commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(lambda path, data: CommitFile(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
     st.builds(lambda path, data: Append(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
     chunk_commits(is_simple=True),
+    st.builds(lambda source, path: CopyVersion(CommitFile(path, 0, parents=True), CopySource(source)), paths, paths),
     st.builds(Rename, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Copy, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Remove, paths, recursive=st.just(True)),

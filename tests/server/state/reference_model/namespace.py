@@ -12,6 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+import msgspec
+
 from raftfs.server.state.commands import (
     Append,
     ChunkRef,
@@ -20,11 +22,14 @@ from raftfs.server.state.commands import (
     CommitChunk,
     CommitFile,
     CompactAppends,
+    CompleteMultipart,
     Copy,
+    CopyVersion,
     Envelope,
     Expire,
     Forget,
     MakeDirectory,
+    ObjectCondition,
     Remove,
     Rename,
     Result,
@@ -129,7 +134,9 @@ class Model:
         handlers: dict[type, Callable[[Any], Expected]] = {
             MakeDirectory: self.make_directory,
             CommitFile: self.commit_file,
-            CommitChunk: lambda command: self.commit_file(command.file, command.chunk),
+            CommitChunk: lambda command: self.commit_file(command.file, (command.chunk,)),
+            CopyVersion: self.copy_version,
+            CompleteMultipart: self.complete_multipart,
             Append: self.append,
             CompactAppends: self.compact_appends,
             Remove: self.remove,
@@ -263,7 +270,7 @@ class Model:
         self.tree[names] = self.new_directory(self.revision + 1)
         return Expected(Code.CREATED, self.commit(), command.path, self.tree[names])
 
-    def commit_file(self, command: CommitFile, chunk: ChunkRef | None = None) -> Expected:
+    def commit_file(self, command: CommitFile, content: Content | None = None) -> Expected:
         names = split(command.path)
         if not names:
             raise ModelRejection(Code.IS_A_DIRECTORY)
@@ -272,6 +279,8 @@ class Model:
         if old is not None and old.is_directory:
             raise ModelRejection(Code.IS_A_DIRECTORY)
         self.check_match(old, command.if_match)
+        if command.condition is not None:
+            self.check_condition(self.require(names), command.condition)
         if command.if_absent and old is not None:
             raise ModelRejection(Code.PRECONDITION_FAILED)
         entries.check_quota(self.tree, self.quotas, names, (1, command.size))
@@ -279,7 +288,8 @@ class Model:
             there = self.tree.get(split(source.path))
             if there is None or there.revision != source.revision:
                 raise ModelRejection(Code.SOURCE_CHANGED)
-        content = self.take_content(command) if chunk is None else (chunk,)
+        if content is None:
+            content = self.take_content(command)
         self.add_parents(names, self.revision + 1)
         self.tree[names] = ModelEntry(
             old.identity if old else self.new_identity(),
@@ -292,6 +302,34 @@ class Model:
         )
         code = Code.REPLACED if old else Code.CREATED
         return Expected(code, self.commit(), command.path, self.tree[names])
+
+    def check_condition(self, file: ModelEntry, condition: ObjectCondition) -> None:
+        if condition.etags not in (None, ["*"], [f"{file.contents_revision:032x}-0"]):
+            raise ModelRejection(Code.PRECONDITION_FAILED)
+        if condition.size not in (None, file.size):
+            raise ModelRejection(Code.PRECONDITION_FAILED)
+
+    def copy_version(self, command: CopyVersion) -> Expected:
+        source = self.tree.get(split(command.source.path))
+        if source is None or source.is_directory:
+            raise ModelRejection(Code.NOT_FOUND)
+        if command.source.revision not in (None, source.revision):
+            raise ModelRejection(Code.SOURCE_CHANGED)
+        if command.source.condition is not None:
+            self.check_condition(source, command.source.condition)
+        file = msgspec.structs.replace(command.file, size=source.size)
+        if not command.replace_metadata:
+            file = msgspec.structs.replace(file, content_type=source.content_type, metadata=dict(source.metadata))
+        copied = Expected(Code.OK, self.revision, command.source.path, source)
+        return replace(self.commit_file(file, source.content), done=(copied,))
+
+    def complete_multipart(self, command: CompleteMultipart) -> Expected:
+        for number, upload in self.uploads.items():
+            if (upload.name, upload.path) == (f"s3u-{command.multipart_id}", command.file.path):
+                expected = self.commit_file(command.file)
+                del self.uploads[number]
+                return expected
+        raise ModelRejection(Code.UPLOAD_NOT_FOUND)
 
     def take_content(self, command: CommitFile | Append) -> Content:
         if command.upload is None:

@@ -161,6 +161,9 @@ def _probe_uploads(store: MeteredStore) -> None:
         merged = c.ChunkRef(hash_chunk(variant.encode()), size - offset + 1)
         store.probe(c.UploadChunk(pieces, offset, merged), f"that merges {variant} pieces", fails=not offset)
     store.probe(c.UploadAbort(large))
+    names = ["s3u-id", *(f"s3b-id-{number}" for number in range(store.size))]
+    store.add(c.UploadBegin("/completed", DAY_MS, name) for name in names)
+    store.probe(c.CompleteMultipart(put("/completed"), "id"))
     store.probe(c.CommitFile("/uploaded", size, upload=upload(store, store.size)), "from an upload")
     store.probe(c.Append("/uploaded", CHUNK_BYTES, upload=upload(store, 1)), "from an upload")
     store.add([c.Copy("/uploaded", "/fork"), c.Append("/uploaded", 1, b"y")])
@@ -198,6 +201,7 @@ def _probe_histories(store: MeteredStore) -> None:
 def _probe_versions(store: MeteredStore) -> None:
     for path in ("/bucket/hot", "/bucket/marked", "/locked/hot"):
         oldest = _versions(store, path)[-1]
+        store.probe(c.CopyVersion(c.CommitFile("/version", 0), c.CopySource(path, oldest.version_id)), path)
         store.probe(c.TagVersion(path, oldest.version_id, "tags"), path)
         store.probe(c.SetPublic(path, False, version_id=oldest.version_id), path)
         store.probe(c.AmendVersion(path, oldest.revision, ended_ms=store.now_ms), path)
