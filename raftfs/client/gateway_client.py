@@ -118,7 +118,7 @@ class GatewayClient(AsyncClient):
     # each buffers little. The gateway's server limits their number.
     _channel_profile = Profile(
         leader_reads=True,
-        multiplexes="all",
+        always_multiplexes=True,
         is_unattended=True,
         transfers_max=limits.HTTP_CONNECTIONS_MAX,
         read_buffer_bytes=limits.ANSWER_HELD_BYTES_MAX // 2,

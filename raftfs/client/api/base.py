@@ -27,10 +27,7 @@ class BaseClientMixin(Configured):
 
     @cached_property
     def _transport(self) -> Transport:
-        return self._create_transport(self._channel_profile)
-
-    def _create_transport(self, profile: Profile) -> Transport:
-        return Transport(Channel(self.options, profile), self._caller_credentials)
+        return Transport(Channel(self.options, self._channel_profile), self._caller_credentials)
 
     @cached_property
     def _caller_credentials(self) -> Credentials | SessionKeeper:

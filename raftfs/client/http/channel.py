@@ -16,7 +16,6 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Literal
 from weakref import WeakSet
 
 import aiohttp
@@ -25,9 +24,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.client.http.routing.cluster_load import ClusterLoad
-from raftfs.client.http.routing.endpoints import (
-    DirectRouter,
-)
+from raftfs.client.http.routing.endpoints import DirectRouter
 from raftfs.client.http.routing.failover import Failover
 from raftfs.client.http.send_watchdog import BodySender
 from raftfs.client.http.write_buffers import WriteBufferPool
@@ -39,9 +36,7 @@ from raftfs.common.net.tls import client_context, explain_certificate_error
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
-from raftfs.errors import (
-    ConfigError,
-)
+from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
 
 _orphaned_connections: list[object] = []
@@ -53,13 +48,13 @@ class Profile:
     """How a kind of program uses its channel. The defaults are the client library's.
 
     - ``leader_reads``: see ``DirectRouter``.
-    - ``multiplexes``: which small requests travel in frames. With "direct", a client that sends few requests, or
+    - ``always_multiplexes``: all small requests travel in frames. Otherwise, a client that sends few requests, or
       reaches the cluster through a proxy, uses plain HTTP.
     - ``is_unattended``: a call waits for a server until its deadline; see ``first_contact``.
     """
 
     leader_reads: bool = False
-    multiplexes: Literal["all", "direct", "none"] = "direct"
+    always_multiplexes: bool = False
     is_unattended: bool = False
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
@@ -89,6 +84,7 @@ class Channel:
     def _reset_loop_state(self) -> None:
         # A new router counts the requests anew, so that a short-lived loop starts no connections in the background.
         self.router = DirectRouter(self.options, self._query_leader, leader_reads=self.profile.leader_reads)
+        self.bulk_router = DirectRouter(self.options, self._query_leader)
         self.liveness = LivenessProber(partial(self.get, target=PROBE_TARGET, headers={}))
         self.write_buffers = WriteBufferPool()
         self._pool = MultiplexedPool(partial(_adopt_socket, self._sockets))
@@ -120,8 +116,8 @@ class Channel:
         return await self.send_http(server, "GET", URL(server + target, encoded=True), headers, None)
 
     def may_multiplex(self, request: Request, *, direct: bool) -> bool:
-        if self.profile.multiplexes != "direct":
-            return self.profile.multiplexes == "all"
+        if self.profile.always_multiplexes:
+            return True
         if request.method == "GET":  # a file that does not fit costs a second request
             return direct and not self._expects_long_file
         return direct and not request.may_write_chunks

@@ -42,6 +42,7 @@ from raftfs.client.http.routing import first_contact
 from raftfs.client.http.routing.cluster_load import is_timeout
 from raftfs.client.http.routing.endpoints import (
     LEADER_REQUEST,
+    DirectRouter,
     can_route_directly,
     check_endpoint_path,
     classify_endpoint_response,
@@ -113,6 +114,7 @@ class Transport:
         self.options = channel.options
         self.credentials = credentials
         self._observer = observer
+        self._is_bulk = False
         self._frame_headers: dict[bool, tuple[Credentials, dict[str, str], msgspec.Raw]] = {}  # of reads and writes
         self.can_patch_uploads: bool | None = None  # None until a file that may seek is opened
         self.written_file_idle_s = limits.WRITTEN_FILE_IDLE_S  # how long such an upload outlives its process
@@ -120,6 +122,16 @@ class Transport:
 
     def __repr__(self) -> str:
         return f"<Transport to {', '.join(self.options.endpoints)}>"
+
+    def for_bulk_reads(self) -> Transport:
+        """Return a transport that uses no frames, and reads from a follower if the leader is busy or far away."""
+        transport = Transport(self.channel, self.credentials, self._observer)
+        transport._is_bulk = True
+        return transport
+
+    @property
+    def _router(self) -> DirectRouter:
+        return self.channel.bulk_router if self._is_bulk else self.channel.router
 
     def open(self) -> None:
         """Bind to the running event loop. Raises RuntimeError after ``aclose``, or if another open loop is bound."""
@@ -168,7 +180,7 @@ class Transport:
         if request.pending is not None and not request.pending.is_claimed:
             member_url: str | None = request.pending.node
         else:
-            member_url = await self.channel.router.choose_member_url(request, failover.url, deadline.length_s)
+            member_url = await self._router.choose_member_url(request, failover.url, deadline.length_s)
             if member_url is not None and not credentials.may_send_to(member_url):
                 member_url = None
         while deadline.left_s(loop.time()) > 0:
@@ -194,14 +206,14 @@ class Transport:
                 raise
             finally:
                 if member_url is not None:
-                    self.channel.router.record_latency(request, member_url, time.monotonic() - sent_s)
+                    self._router.record_latency(request, member_url, time.monotonic() - sent_s)
             # The endpoints may succeed where the directly addressed member failed.
             fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
                 retries.record_failure(last, direct=True)
                 has_member_timed_out = is_timeout(last.error)
                 if not self.channel.load.is_only_busy(member_url, last.error, sent_s):
-                    self.channel.router.record_failure(member_url)
+                    self._router.record_failure(member_url)
                 member_url = None
                 continue
             retries.record_failure(last)
@@ -243,7 +255,7 @@ class Transport:
         if request.is_small and can_route_directly(request):
             self.channel.load.record_success(member_url, sent_s)
         if has_member_timed_out and time.monotonic() - sent_s >= limits.CLIENT_SHORTCUT_S_MAX / 2:
-            self.channel.router.end_backoff()  # the endpoint was slow too, so the route was not to blame
+            self._router.end_backoff()  # the endpoint was slow too, so the route was not to blame
 
     async def _require_root_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""
@@ -293,7 +305,7 @@ class Transport:
         if request.upload is not None:
             await self._refresh_upload_offset(request, request.upload, endpoint, deadline, credentials, direct=direct)
         data = _multiplexable_body(request) if channel.may_multiplex(request, direct=direct) else None
-        if data is None:
+        if data is None or self._is_bulk:
             return await self._attempt_over_http(request, headers, endpoint, deadline, consume, direct=direct)
         self.open()
         connection = channel.multiplexed_connection(endpoint)
@@ -438,7 +450,7 @@ class Transport:
         return connection is not None and connection.supports_writes and connection.can_send_body(size)
 
     def _leader_connection(self, credentials: Credentials) -> MultiplexedConnection | None:
-        leader = self.channel.router.cached_leader_url
+        leader = self._router.cached_leader_url
         # Only ``send`` adds the parameter that limits a request to public paths.
         if leader is None or credentials.is_public or not credentials.may_send_to(leader):
             return None

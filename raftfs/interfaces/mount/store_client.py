@@ -157,16 +157,11 @@ class MountClient(AsyncClient):
     reports that revision only without one."""
 
     # A program is blocked on each request, so latency matters most.
-    _channel_profile = Profile(leader_reads=True, multiplexes="all", is_unattended=True)
+    _channel_profile = Profile(leader_reads=True, always_multiplexes=True, is_unattended=True)
 
     @cached_property
     def _download_transport(self) -> Transport:
-        """Reads from a follower if the leader is busy or far away."""
-        return self._create_transport(Profile(multiplexes="none", is_unattended=True))
-
-    async def close(self) -> None:
-        await self._download_transport.aclose()
-        await super().close()
+        return self._transport.for_bulk_reads()
 
     async def read_entry(self, path: str, *, is_directory: bool = False) -> EntryAtRevision:
         """Return the entry at a normalized path, or raise NotFound. A correct ``is_directory`` hint saves a request."""

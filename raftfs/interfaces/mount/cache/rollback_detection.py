@@ -13,11 +13,12 @@ import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from contextvars import ContextVar
+from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from raftfs import limits
 from raftfs.client.api import legacy
-from raftfs.client.http.channel import Channel, Profile
+from raftfs.client.http.channel import Channel
 from raftfs.client.http.request import Request
 from raftfs.client.http.transport import Consumer, Transport
 from raftfs.common.http.header_names import REVISION
@@ -61,8 +62,9 @@ class RollbackGuardedClient(MountClient):
         self._verify_latency_s = 0.0
         self._verify_task: asyncio.Task[None] | None = None
 
-    def _create_transport(self, profile: Profile) -> Transport:
-        return Transport(Channel(self.options, profile), self._caller_credentials, observer=self)
+    @cached_property
+    def _transport(self) -> Transport:
+        return Transport(Channel(self.options, self._channel_profile), self._caller_credentials, observer=self)
 
     async def observe_call(
         self, request: Request, consume: Consumer[T], send: Callable[[Request, Consumer[T]], Awaitable[T]]
