@@ -153,6 +153,19 @@ class SocketPart:
     def __len__(self) -> int:
         return self._size
 
+    async def wait_readable(self) -> bool:
+        """Wait until ``source`` has data. Return False if none arrives within ``silence_s``."""
+        loop = asyncio.get_running_loop()
+        ready = asyncio.Event()
+        loop.add_reader(self.source.fd, ready.set)
+        try:
+            async with asyncio.timeout(self.silence_s):
+                return await ready.wait()
+        except TimeoutError:
+            return False
+        finally:
+            loop.remove_reader(self.source.fd)
+
     def try_truncate(self, missing: int) -> bool:
         """Shorten the part by ``missing`` bytes and return True, or return False if ``silence_s`` is not set."""
         if self.silence_s is None:

@@ -210,13 +210,19 @@ class PendingAnswers(Generic[ResponseT]):
     def resolve(self, number: int, result: ResponseT | Exception) -> None:
         """Complete a request with a response or an exception. Do nothing if the request is no longer pending."""
         future = self._futures.get(number)
-        if future is None or future.done():
-            return
-        if isinstance(result, Exception):
-            future.set_exception(result)
-        else:
-            future.set_result(result)
+        if future is not None:
+            resolve_future(future, result)
 
     def fail_all(self, error: type[Exception], detail: str) -> None:
         for number in self._futures:
             self.resolve(number, error(detail))
+
+
+def resolve_future(future: asyncio.Future[ResponseT], result: ResponseT | Exception) -> None:
+    if future.done():
+        return
+    if isinstance(result, Exception):
+        future.set_exception(result)
+        future.exception()  # mark it as retrieved, because the request may have been abandoned
+    else:
+        future.set_result(result)

@@ -20,7 +20,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.decoding import UNDECODABLE
-from raftfs.common.net.frames import Connection
+from raftfs.common.net.frames import Connection, resolve_future
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.net.sockets import SupportsSetsockopt
 from raftfs.common.outgoing.buffered_response import BufferedResponse
@@ -45,16 +45,6 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _NO_HEADERS: Final = encode_headers([])
 
 _CONNECT_S_MAX: Final = 5.0  # several round trips; no request waits for this
-
-
-def resolve_future(future: asyncio.Future[FramedResponse], result: FramedResponse | Exception) -> None:
-    if future.done():
-        return
-    if isinstance(result, Exception):
-        future.set_exception(result)
-        future.exception()  # mark it as retrieved, because the request may have been abandoned
-    else:
-        future.set_result(result)
 
 
 class ResponseDeadline:

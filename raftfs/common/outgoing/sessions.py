@@ -95,7 +95,7 @@ class NodeConnector(aiohttp.TCPConnector):
         await asyncio.sleep(0)  # an aborted transport closes its socket in a callback
 
 
-async def _prevent_implicit_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
+async def prevent_implicit_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
     """Send a request, and convert its errors to classes that aiohttp does not retry. Otherwise aiohttp resends a PUT
     when a pooled connection turns out to be closed, although the start of the body may already be consumed."""
     try:
@@ -116,7 +116,7 @@ def new_session(connector: NodeConnector, connect_s: float, **options: Any) -> a
         auto_decompress=False,
         max_line_size=limits.HEADER_LINE_BYTES_MAX,
         max_field_size=limits.ANSWER_HEADER_LINE_BYTES_MAX,
-        middlewares=(_prevent_implicit_retry,),
+        middlewares=(prevent_implicit_retry,),
         **options,
     )
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from raftfs.common.disk.flocks import is_locked
 from raftfs.errors import RaftfsError
 
 PROGRAM_S_MAX: Final = 20.0
@@ -163,17 +164,7 @@ def _list_mounts(run_id: str, scope: ResourceNaming) -> Sequence[str]:
 
 
 def is_run_alive(run_id: str, scope: ResourceNaming = NEMESIS_SCOPE) -> bool:
-    try:
-        lock = os.open(scope.root / run_id / "lock", os.O_RDWR)
-    except FileNotFoundError:
-        return False
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError:
-        return True
-    finally:
-        os.close(lock)
-    return False
+    return is_locked(scope.root / run_id / "lock")
 
 
 def _kill_process(pid: int) -> None:

@@ -20,7 +20,7 @@ from urllib.parse import quote
 import aiohttp
 
 from raftfs.common.http import header_names
-from raftfs.common.outgoing.sessions import NodeResponse
+from raftfs.common.outgoing.sessions import NodeResponse, prevent_implicit_retry
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis import bodies
 from raftfs.fault_injection.nemesis.framed_writes import NOT_LEADER_STATUS, FrameSender, send_frame
@@ -60,19 +60,6 @@ _SUCCESS_RESULTS: Final[dict[tuple[str, int], str]] = {
     ("Transaction", 200): h.DONE,
 }
 _RETRYABLE_STATUSES: Final = frozenset({502, 503, 504, 507})
-
-
-async def _prevent_auto_retry(
-    request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
-) -> aiohttp.ClientResponse:
-    """Stop aiohttp from silently retrying a PUT on a stale keep-alive connection, by raising an error that it does not
-    handle. If the retry failed to connect, the client would not know that the first attempt had been sent."""
-    try:
-        return await handler(request)
-    except aiohttp.ClientConnectorError:
-        raise
-    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
-        raise aiohttp.ClientConnectionError(str(error) or "connection lost") from error
 
 
 class TargetServers(Protocol):
@@ -137,7 +124,7 @@ class RecordingClient:
         self._name, self._servers, self._results, self._rng = name, servers, results, rng
         timeout = aiohttp.ClientTimeout(total=ATTEMPT_S_MAX, connect=_CONNECT_S_MAX)
         self._session = aiohttp.ClientSession(
-            timeout=timeout, headers=servers.headers, middlewares=(_prevent_auto_retry,)
+            timeout=timeout, headers=servers.headers, middlewares=(prevent_implicit_retry,)
         )
         self._frames = FrameSender(servers.urls, servers.initial_nodes, servers.tls, rng)
 

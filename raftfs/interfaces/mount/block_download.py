@@ -44,22 +44,10 @@ async def _receive_some(part: SocketPart, buffer: memoryview) -> int:
         try:
             count = os.readv(part.source.fd, [buffer])
         except BlockingIOError:
-            if await _wait_readable(part):
+            if await part.wait_readable():
                 continue
             return 0
         except OSError:
             return 0
         await asyncio.sleep(0)  # yield to other tasks, however fast the connection is
         return count
-
-
-async def _wait_readable(part: SocketPart) -> bool:
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(part.source.fd, ready.set)
-    try:
-        async with asyncio.timeout(part.silence_s):
-            return await ready.wait()
-    except TimeoutError:
-        return False
-    finally:
-        loop.remove_reader(part.source.fd)

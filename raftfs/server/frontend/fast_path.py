@@ -21,8 +21,8 @@ from raftfs.common.http.interned_headers import InternedHeaders
 from raftfs.common.http.rate_limits import AddressRateLimiter
 from raftfs.common.http.request import ClientInfo, parse_hop_count
 from raftfs.common.http.slow_call_timer import SlowCallTimer
+from raftfs.common.net.frames import resolve_future
 from raftfs.common.net.tokens import make_key
-from raftfs.common.outgoing.multiplexing import resolve_future
 from raftfs.common.protocol.headers import IN_PLACE, LOOKUP
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
 from raftfs.errors import TooManyRequests

@@ -7,10 +7,11 @@ import contextvars
 import functools
 import logging
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ParamSpec, TypeVar
 
+from raftfs import limits
 from raftfs.common.thread_pool import to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.service.caller import NODE, context_of
@@ -136,3 +137,11 @@ class Throttle:
     def refund(self, amount: int) -> None:
         """Give back bytes that were acquired but not transferred."""
         self._next_free_s -= amount / self.bytes_per_s
+
+
+async def paced(now_s: Callable[[], float], work: Awaitable[T]) -> T:
+    """Await ``work``, then pause so that requests get most of the time."""
+    started_s = now_s()
+    result = await work
+    await asyncio.sleep(limits.PRUNE_REST_TIMES * (now_s() - started_s))
+    return result

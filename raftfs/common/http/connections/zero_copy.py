@@ -74,7 +74,7 @@ class ZeroCopySender:
             try:
                 received = self._receive(part.source, left)
             except BlockingIOError:
-                if await self._wait_readable(part.source, part.silence_s):
+                if await part.wait_readable():
                     continue
                 received = 0
             except OSError as error:
@@ -118,18 +118,6 @@ class ZeroCopySender:
             assert len(self._unsent) == self._piped_bytes, "one read empties a pipe"
         self._pipe = None
         self._piped_bytes = 0
-
-    async def _wait_readable(self, source: Descriptor, silence_s: float | None) -> bool:
-        """Wait until ``source`` has data. Return False if none arrives within ``silence_s``."""
-        ready = asyncio.Event()
-        self._loop.add_reader(source.fd, ready.set)
-        try:
-            async with asyncio.timeout(silence_s):
-                return await ready.wait()
-        except TimeoutError:
-            return False
-        finally:
-            self._loop.remove_reader(source.fd)
 
     async def _wait_writable(self) -> None:
         ready = asyncio.Event()

@@ -18,6 +18,7 @@ import msgspec
 
 from raftfs.common.backoff import Backoff
 from raftfs.common.net.decoding import UNDECODABLE
+from raftfs.common.net.frames import resolve_future
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnded, SimLoop, SimProcess
@@ -341,7 +342,7 @@ class SimNetwork:
             result = RaftfsError(f"internal error: {type(error).__name__}")  # as PeerRpcServer reports it
         await self._wait_until_reachable(target.name, source.name)
         when = self.loop.now_s + self.latency_s(target.name, source.name)
-        self.loop.call_at_loop_time(when, _resolve_future, response, result, context=source.process.context)
+        self.loop.call_at_loop_time(when, resolve_future, response, result, context=source.process.context)
 
     def _notify_sender_of_close(self, wire: SimConnection, wait_s: float) -> None:
         source = wire.source
@@ -460,15 +461,6 @@ class SimTransport:
         if self.incoming.get(wire.source.name) is wire:
             del self.incoming[wire.source.name]
             self.on.lost(wire.source.name)
-
-
-def _resolve_future(future: asyncio.Future[bytes], result: bytes | RaftfsError) -> None:
-    if future.done():
-        return
-    if isinstance(result, RaftfsError):
-        future.set_exception(result)
-    else:
-        future.set_result(result)
 
 
 def describe_message(message: m.Message) -> str:

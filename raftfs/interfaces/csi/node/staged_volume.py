@@ -15,7 +15,6 @@ The mounter can be several releases older than the plugin, so this layout can on
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import os
 from collections.abc import Mapping
@@ -25,6 +24,7 @@ from typing import Self
 
 import msgspec
 
+from raftfs.common.disk.flocks import is_locked
 from raftfs.common.disk.mounts import MountEntry
 from raftfs.interfaces.csi.node.mount_table import detach
 from raftfs.interfaces.csi.node.volume_limits import VolumeLimits
@@ -114,17 +114,7 @@ class StagedVolume:
 
     def has_process(self) -> bool:
         """Return True if a mount process is starting, running, or still saving files."""
-        try:
-            descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY)
-        except FileNotFoundError:
-            return False
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        finally:
-            os.close(descriptor)
-        return False
+        return is_locked(self.directory)
 
     def live_device(self, mounts: Mapping[Path, MountEntry]) -> str | None:
         """Return the device of the volume's mount if a process serves it. Bind mounts of any other device are dead."""

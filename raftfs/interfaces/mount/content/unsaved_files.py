@@ -28,6 +28,7 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from raftfs.client.local.durability import flush_directories, make_directories
+from raftfs.common.disk.flocks import is_locked
 from raftfs.common.disk.private_files import replace_private
 from raftfs.interfaces.mount.content import unsaved_limits
 from raftfs.interfaces.mount.content.unsaved_changes import Manifest
@@ -191,20 +192,6 @@ def delete_copy(copy: Path) -> None:
 def finish_deletions(directory: Path) -> None:
     for copy in directory.glob(f"*{_DELETED_SUFFIX}"):
         shutil.rmtree(copy, ignore_errors=True)
-
-
-def is_locked(path: Path) -> bool:
-    try:
-        descriptor = os.open(path, os.O_RDONLY)
-    except FileNotFoundError:
-        return False
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
-    finally:
-        os.close(descriptor)
-    return False
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.encoding import guess_content_type
 from raftfs.common import paths
 from raftfs.common.disk.file_attributes import for_new_contents, without_privileges
+from raftfs.common.disk.flocks import is_locked
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
@@ -149,7 +150,7 @@ class _Copy:
 
     async def save(self, *, keep_both: bool) -> Entry:
         lock_name = self._manifest.retried_by
-        if lock_name and unsaved_files.is_locked(self.record.copy.parent / lock_name):
+        if lock_name and is_locked(self.record.copy.parent / lock_name):
             raise _CannotSave(
                 f"The mount at {self.record.mount} still tries to save it. Run `sync` on that directory, or unmount it "
                 "and wait for its process to exit"

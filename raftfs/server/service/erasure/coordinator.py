@@ -7,7 +7,6 @@ members delete the segments that contain the erased data.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -25,6 +24,7 @@ from raftfs.server.service.files.patch_compaction import PatchCompactor
 from raftfs.server.service.files.uploading.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.uploading.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.workers import paced
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Command, Erase, ReplaceChunk, Result, TruncateContent
 from raftfs.server.state.erasure import remnants
@@ -83,11 +83,7 @@ class ErasureCoordinator:
         return await self._housekeeping.call(lambda reader: reader.run_query(query, *arguments))
 
     async def _propose_throttled(self, command: Command) -> Result:
-        """Propose a command, then pause so that other requests can run."""
-        started_s = self._clock.monotonic()
-        result = await self._copier.proposer.propose(command)
-        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
-        return result
+        return await paced(self._clock.monotonic, self._copier.proposer.propose(command))
 
     async def _erase_batch(self, batch: list[QueuedVersion]) -> None:
         """Remove the remaining data of a batch of forgotten versions, and close the batch with a log entry. If new

@@ -21,6 +21,7 @@ from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.saved_queue import queue_released_chunks
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.workers import paced
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
@@ -244,9 +245,7 @@ class RetentionEnforcer:
 
     async def expire_uploads(self) -> None:
         while self.may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
-            started_s = self._clock.monotonic()
-            await self._proposer.propose(UploadExpire())
-            await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
+            await paced(self._clock.monotonic, self._proposer.propose(UploadExpire()))
 
     async def prune_history(self) -> None:
         """Delete all history that is past its retention, in bounded steps with pauses for other requests."""
@@ -266,6 +265,4 @@ class RetentionEnforcer:
             if self._clock.monotonic() >= holds_until_s:
                 await self.holds.update_hold_snapshots(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
-            started_s = self._clock.monotonic()
-            await self._proposer.propose(Prune())
-            await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
+            await paced(self._clock.monotonic, self._proposer.propose(Prune()))

@@ -3,25 +3,22 @@ repeats the passes that were in progress."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections import Counter, deque
-from collections.abc import Awaitable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from raftfs import limits
 from raftfs.errors import Overloaded, PreconditionFailed, StorageFull
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.workers import paced
 from raftfs.server.state.commands import Expire, Result, SourceFile
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import list_due_passes
 from raftfs.server.state.lifecycle_records import PassTotals
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 
 @dataclass
@@ -69,8 +66,9 @@ class LifecycleWorker:
         if not self._retention.may_delete_by_age:
             return
         arguments = (one.path, one.after, self._clocks.time_ms())
-        page = await self._paced(
-            self._housekeeping.call(lambda reader: reader.run_query(scan_stored_rules, *arguments))
+        page = await paced(
+            self._clock.monotonic,
+            self._housekeeping.call(lambda reader: reader.run_query(scan_stored_rules, *arguments)),
         )
         await self._delete_versions(one, page.histories, page.history_rows)
         await self._expire_files(one, page.files)
@@ -124,11 +122,4 @@ class LifecycleWorker:
             self._latencies_s.append(self._clock.monotonic() - started_s)
             return result
 
-        return await self._paced(commit())
-
-    async def _paced(self, work: Awaitable[T]) -> T:
-        """Await ``work``, then pause so that requests get most of the time."""
-        started_s = self._clock.monotonic()
-        result = await work
-        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
-        return result
+        return await paced(self._clock.monotonic, commit())
