@@ -15,9 +15,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar, cast
 
 from raftfs.client.threads import to_thread
-from raftfs.common.native_threads import (
-    Mailbox,
-)
+from raftfs.common.native_threads import Mailbox
 
 T = TypeVar("T")
 

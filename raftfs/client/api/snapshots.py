@@ -8,11 +8,7 @@ from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.encoding import named_target
 from raftfs.client.time_parsing import Moment
 from raftfs.common.revisions import StoreRevision
-from raftfs.models import (
-    SnapshotEntry,
-    SnapshotList,
-    SnapshotRequest,
-)
+from raftfs.models import SnapshotEntry, SnapshotList, SnapshotRequest
 from raftfs.models.validation import build_model
 
 

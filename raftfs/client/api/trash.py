@@ -19,11 +19,7 @@ from raftfs.common import paths
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import QuotaExceeded, RaftfsError, TooLarge
-from raftfs.models import (
-    Entry,
-    UndeleteRequest,
-    VersionList,
-)
+from raftfs.models import Entry, UndeleteRequest, VersionList
 from raftfs.models.validation import build_model
 
 _REQUESTS_AT_ONCE: Final = 16

@@ -36,9 +36,7 @@ from raftfs.client.namespaces import Namespaces
 from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.common import paths
-from raftfs.common.native_threads import (
-    native_reentrant_lock,
-)
+from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_methods import add_method, earlier_name

@@ -7,9 +7,7 @@ import heapq
 from typing import Final, Protocol
 
 from raftfs import limits
-from raftfs.common.native_threads import (
-    native_lock,
-)
+from raftfs.common.native_threads import native_lock
 
 _WRITTEN_PARTS_AT_ONCE: Final = 16  # parts that are sent early
 

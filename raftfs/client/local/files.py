@@ -27,9 +27,7 @@ from raftfs.client.local import durability, modes
 from raftfs.client.local.stored_links import is_created_link
 from raftfs.client.local.temporary_files import mark_in_use, new_partial_path
 from raftfs.common.disk import fsync, portability
-from raftfs.common.native_threads import (
-    native_lock,
-)
+from raftfs.common.native_threads import native_lock
 from raftfs.errors import RaftfsError
 from raftfs.limits import CLIENT_BLOCK_BYTES
 

@@ -17,11 +17,7 @@ from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.common.net.tls import Contexts, describe_expiry
 from raftfs.common.workers import per_worker
-from raftfs.limits import (
-    TLS_HANDSHAKE_S_MAX,
-    TLS_HANDSHAKES_MAX,
-    TLS_REFUSALS_LOGGED_MAX,
-)
+from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
 
 log = logging.getLogger(__name__)
 

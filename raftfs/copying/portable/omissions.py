@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -29,12 +29,10 @@ class Omission(msgspec.Struct, frozen=True):
 
 
 class Omissions:
-    """A collection of omissions in bounded memory, which is true unless it is empty. ``on_new`` is called with the
-    first omission of each kind and reason."""
+    """A collection of omissions in bounded memory, which is true unless it is empty."""
 
-    def __init__(self, found: Iterable[Omission] = (), *, on_new: Callable[[Omission], object] | None = None) -> None:
+    def __init__(self, found: Iterable[Omission] = ()) -> None:
         self._by_cause: dict[tuple[str, str], Omission] = {}
-        self._on_new = on_new
         self.extend(found)
 
     def add(self, what: str, reason: str, example: str | None = None, *, count: int = 1) -> None:
@@ -51,10 +49,7 @@ class Omissions:
         reason = new.reason
         if (new.what, reason) not in self._by_cause and len(self._by_cause) >= limits.OMISSION_REASONS_MAX:
             reason = "other reasons"
-        known = self._by_cause.get((new.what, reason))
-        if known is None and self._on_new is not None:
-            self._on_new(new)
-        known = known or Omission(new.what, reason, 0)
+        known = self._by_cause.get((new.what, reason)) or Omission(new.what, reason, 0)
         examples = tuple(dict.fromkeys(known.examples + new.examples))[: limits.OMISSION_EXAMPLES_MAX]
         self._by_cause[new.what, reason] = Omission(new.what, reason, known.count + new.count, examples)
 

@@ -29,10 +29,7 @@ from raftfs.interfaces.mount.cache.validation import CacheValidator
 from raftfs.interfaces.mount.cache.view import CachedView
 from raftfs.interfaces.mount.content.block_cache import BLOCK_BYTES, BlockCache
 from raftfs.interfaces.mount.content.budget import Budget
-from raftfs.interfaces.mount.content.unsaved_files import (
-    default_unsaved_directory,
-    hold_mount_running_lock,
-)
+from raftfs.interfaces.mount.content.unsaved_files import default_unsaved_directory, hold_mount_running_lock
 from raftfs.interfaces.mount.content.unsaved_writer import UnsavedCopyStore
 from raftfs.interfaces.mount.disk_cache.cache import DiskCache
 from raftfs.interfaces.mount.filesystem import FileSystem

@@ -13,9 +13,7 @@ import msgspec
 from raftfs import limits
 from raftfs.common import buckets, paths, permissions
 from raftfs.common.net.tokens import HOLD_PREFIX
-from raftfs.errors import (
-    Forbidden,
-)
+from raftfs.errors import Forbidden
 from raftfs.server.service import required_actions
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.required_actions import Need

@@ -8,11 +8,7 @@ from raftfs import limits
 from raftfs.client.api.namespace import C, Namespace, call
 from raftfs.client.http.encoding import quote_path
 from raftfs.common.paths import StorePath
-from raftfs.models import (
-    Quota,
-    QuotaList,
-    QuotaRequest,
-)
+from raftfs.models import Quota, QuotaList, QuotaRequest
 from raftfs.models.validation import build_model
 
 

@@ -217,11 +217,8 @@ class DirectRouter:
         reported = await self._query_leader(member.url.rstrip("/"))
         if reported is None or (reported.cluster_id, reported.node) != (status.cluster_id, member.id):
             return False
-        if status.identity not in (
-            None,
-            reported.identity,
-        ):  # from here, the URL leads to another cluster with the same ID
-            return False
+        if status.identity not in (None, reported.identity):
+            return False  # from here, the URL leads to another cluster with the same ID
         return not must_lead or (reported.leader is not None and reported.leader.id == member.id)
 
 

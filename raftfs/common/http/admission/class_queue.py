@@ -14,10 +14,7 @@ from raftfs.common.http.admission.policy import RequestClass
 from raftfs.common.http.admission.wait_estimator import Sample, WaitEstimator
 from raftfs.common.http.admission.window import Window
 from raftfs.common.http.admission_ticket import Ticket
-from raftfs.limits import (
-    ADMISSION_CHECK_S,
-    ADMISSION_COUNTED_STRAINED_S,
-)
+from raftfs.limits import ADMISSION_CHECK_S, ADMISSION_COUNTED_STRAINED_S
 
 log = logging.getLogger(__name__)
 

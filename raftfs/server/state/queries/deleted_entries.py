@@ -19,11 +19,7 @@ from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, P
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
-from raftfs.server.state.version_tables.locked_versions import (
-    BELOW_SQL,
-    rows_of_revision,
-    select_locked_rows,
-)
+from raftfs.server.state.version_tables.locked_versions import BELOW_SQL, rows_of_revision, select_locked_rows
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
 

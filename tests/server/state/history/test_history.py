@@ -214,7 +214,6 @@ def test_history_is_pruned_after_the_retention_period(driver: Driver) -> None:
     assert prune_all(driver, DAY_MS) == 1
     with pytest.raises(Pruned, match="revision 1 was pruned; the history is complete from revision 2 on"):
         driver.reader.stat("/f", 1)
-    assert driver.reader.oldest_complete_revision() == 2
     driver.assert_rejected(Undelete("/f", revision=1, replace=True), Code.PRUNED)
     driver.assert_rejected(SnapshotCreate("s", 1), Code.PRUNED)
     assert history_of(driver, "/f") == [(1, 2, None, False)]
@@ -231,7 +230,7 @@ def test_versions_beyond_the_limit_are_pruned(driver: Driver) -> None:
     prune_all(driver, limits.HISTORY_READ_S * 1000)
     assert [entry[1] for entry in history_of(driver, "/f")] == [28, 25, 22, 19]
     assert [entry[1] for entry in history_of(driver, "/g")] == [29, 26, 23]
-    assert driver.reader.oldest_complete_revision() == 21
+    assert driver.reader.run_query(lambda db: db.execute("SELECT whole FROM pruning").fetchone()) == (21,)
     for path in ("/f", "/g"):  # it is no longer known whether the path existed
         with pytest.raises(Pruned):
             driver.reader.stat(path, 17)
