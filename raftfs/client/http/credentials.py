@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from raftfs.client.http.retry import NOT_SENT, AttemptFailure
-from raftfs.common.http import header_names
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import read_token
+from raftfs.common.protocol.headers import ANONYMOUS_SCHEME, PROBE, S3_KEY_SCHEME
 from raftfs.errors import Unavailable
 
 
@@ -50,11 +50,11 @@ class Credentials:
         token = "" if self.token is None else read_token(self.token)
         headers = {}
         if self.s3_key_digest is not None:
-            headers["Authorization"] = f"{header_names.S3_KEY_SCHEME} {self.s3_key_digest}"
+            headers["Authorization"] = f"{S3_KEY_SCHEME} {self.s3_key_digest}"
         elif self.anonymous_bucket is not None:
-            headers["Authorization"] = f"{header_names.ANONYMOUS_SCHEME} {self.anonymous_bucket} {token}".rstrip()
+            headers["Authorization"] = f"{ANONYMOUS_SCHEME} {self.anonymous_bucket} {token}".rstrip()
         elif token:
             headers["Authorization"] = f"Bearer {token}"
         if self.is_probe:
-            headers[header_names.PROBE] = "true"
+            headers[PROBE] = "true"
         return headers

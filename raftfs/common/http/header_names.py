@@ -30,13 +30,7 @@ IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
 PARENT_EMPTY: Final = "Raftfs-Parent-Empty"  # a hint for the S3 gateway, not part of the public API
 ACL_ONLY: Final = "Raftfs-Acl-Only"  # from the S3 gateway: only ACLs count; see ``has_public_acl``
-PROBE: Final = "Raftfs-Probe"  # likewise; see ``Credentials.is_probe``
 LIFECYCLE_VERSION: Final = "Raftfs-Lifecycle-Version"  # likewise; sent for a directory that has lifecycle rules
-S3_KEY_SCHEME: Final = "Raftfs-S3-Key"
-"""The Authorization scheme with which an S3 gateway names a key, by its token's digest, to nodes without access
-control. Not part of the public API."""
-ANONYMOUS_SCHEME: Final = "Raftfs-Anonymous"
-"""The Authorization scheme of an S3 gateway that writes for an anonymous client. Not part of the public API."""
 CHECKS_S3_KEYS: Final = "Raftfs-Checks-S3-Keys"
 """Sent with the secret of an S3 key if all nodes reject requests that name a revoked key with ``S3_KEY_SCHEME``."""
 DATA_FORMAT: Final = "Raftfs-Data-Format"  # likewise sent with the secret: the active data format

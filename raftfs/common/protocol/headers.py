@@ -19,6 +19,13 @@ NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
 
 META_PREFIX: Final = "Raftfs-Meta-"  # followed by a key of the entry's metadata
 
+S3_KEY_SCHEME: Final = "Raftfs-S3-Key"
+"""The Authorization scheme with which an S3 gateway names a key, by its token's digest, to nodes without access
+control. Not part of the public API."""
+ANONYMOUS_SCHEME: Final = "Raftfs-Anonymous"
+"""The Authorization scheme of an S3 gateway that writes for an anonymous client. Not part of the public API."""
+PROBE: Final = "Raftfs-Probe"  # from an S3 gateway; see ``Credentials.is_probe``
+
 IN_PLACE: Final = "Raftfs-In-Place"
 """Declares that a write modifies a file instead of replacing it. It is a header so that older nodes ignore it."""
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from raftfs.common import paths
-from raftfs.common.http import Request, header_names
+from raftfs.common.http import Request
 from raftfs.common.http.error_disclosure import Disclosure
+from raftfs.common.protocol.headers import ANONYMOUS_SCHEME
 from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import Caller
 
-_PREFIX: Final = f"{header_names.ANONYMOUS_SCHEME} "
+_PREFIX: Final = f"{ANONYMOUS_SCHEME} "
 
 
 class AnonymousWrite(NamedTuple):

@@ -17,6 +17,7 @@ from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.net.tls import dns_names
 from raftfs.common.net.tokens import digest_of
 from raftfs.common.paths import ROOT
+from raftfs.common.protocol.headers import PROBE
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import AccessControl
@@ -213,7 +214,7 @@ def _record_for_audit(request: Request, caller: Caller) -> None:
 
 def _is_public_access_probe(request: Request, caller: Caller) -> bool:
     """Only a caller who may read everything anyway can keep a request out of the audit log in this way."""
-    if header_names.PROBE not in request.headers or request.write or request.route not in _PUBLIC_ROUTES:
+    if PROBE not in request.headers or request.write or request.route not in _PUBLIC_ROUTES:
         return False
     return caller.has_role("admin", ROOT)
 

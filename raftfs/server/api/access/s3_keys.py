@@ -13,7 +13,8 @@ from functools import lru_cache
 from typing import Final
 
 from raftfs.common import permissions
-from raftfs.common.http import Request, Response, header_names
+from raftfs.common.http import Request, Response
+from raftfs.common.protocol.headers import S3_KEY_SCHEME
 from raftfs.errors import Unauthorized
 from raftfs.models import KeyRestriction
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
@@ -22,7 +23,7 @@ from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import ALL_PERMISSIONS, TRUSTED_CLIENT, Caller
 from raftfs.server.state.commands import Token
 
-_KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
+_KEY_HEADER: Final = re.compile(rf"{S3_KEY_SCHEME} ([0-9a-f]{{64}})")
 _SHARE_ROUTES: Final = ("shares", "share", "policy")
 
 
