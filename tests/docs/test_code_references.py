@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 import re
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
 
@@ -61,8 +62,12 @@ def words() -> set[str]:
     return set(re.findall(r"\w+", source()))
 
 
-def class_bodies(name: str) -> list[str]:
-    return re.findall(rf"\n *class {name}\b.*\n(?:[ )].*\n|\n)*", source())
+@cache
+def class_bodies() -> dict[str, list[str]]:
+    bodies = defaultdict(list)
+    for name, body in re.findall(r"\n *class (\w+)(?=(.*\n(?:[ )].*\n|\n)*))", source()):
+        bodies[name].append(body)
+    return bodies
 
 
 def exists(name: str) -> bool:
@@ -76,7 +81,7 @@ def exists(name: str) -> bool:
         return (ROOT / path).is_dir() or (ROOT / f"{path}.py").is_file()
     if found := re.fullmatch(r"([A-Z][a-z]\w*|[A-Z]\w*[a-z]\w*)(?:\.([a-z_]\w*))?", name):
         definition = rf"(def |self\.|\n    ){found[2]}\b" if found[2] else ""
-        return any(re.search(definition, body) for body in class_bodies(found[1]))
+        return any(re.search(definition, body) for body in class_bodies()[found[1]])
     if re.fullmatch(r"\w+_\w+|[a-z]+[A-Z]\w*", name):
         return name in words()
     return True
