@@ -14,6 +14,7 @@ from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, Raftf
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.interfaces.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
+from raftfs.models import Settings
 
 VERSION_ID_HEADER: Final = "x-amz-version-id"
 _CACHED_BUCKETS_MAX: Final = 10_000
@@ -122,6 +123,16 @@ class BucketSettingsCache:
             return cached.lifecycle
         found = await self._store.admin.lifecycle.show(path)
         return BucketLifecycle(found.version, found.rules, self._lifecycle_day_s)
+
+    async def cluster_settings(self) -> Settings:
+        """Return the cluster's settings from a linearizable read. Raise S3Error if they cannot be read."""
+        try:
+            return await self._store.admin.cluster.settings()
+        except (Unauthorized, Forbidden) as error:  # the client's own key is not at fault
+            message = f"The gateway cannot read the cluster's settings; check its token: {error.detail}"
+            raise S3Error("ServiceUnavailable", message) from None
+        except RaftfsError as error:
+            raise to_s3_error(error) from None
 
     async def default_cors_origins(self, stamp: str) -> list[str]:
         """Return the cluster's origins for buckets without CORS rules. ``stamp`` is that of the settings that were read

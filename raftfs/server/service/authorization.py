@@ -42,6 +42,7 @@ from raftfs.server.service.command_permissions import (
 )
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.history_guard import require_history_stays
+from raftfs.server.service.ignored_acls import without_ignored_acls
 from raftfs.server.service.quota_guard import require_quotas_stay
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
@@ -450,14 +451,16 @@ class AccessControl:
         if not public_shares.is_still_public(reader, share, read, now_ms):
             raise Unauthorized(f"{read.path} is not publicly readable")
 
-    def authorize(self, command: Command) -> int:
-        """Raise Forbidden unless the current caller may execute the command. Return the caller's token id."""
+    def authorize(self, command: Command) -> Command:
+        """Raise Forbidden unless the current caller may execute the command. Return the form of it that was authorized
+        (see ``ignored_acls``); only that may be proposed."""
         caller = current_caller()
         if caller.is_trusted:
-            return 0
+            return command
         self._refresh_grants(caller)
+        command = without_ignored_acls(command, caller, self._reader)
         CommandAuthorizer(caller, self._reader, self._consensus.clocks.time_ms).authorize(command)
-        return caller.token
+        return command
 
     async def authorize_side_effects(self, command: Command) -> None:
         """Raise Forbidden if the command would lift a quota, shorten a history or revoke further keys, and the current

@@ -80,6 +80,14 @@ def are_public_versions_suspended(db: sqlite3.Connection, path: str) -> bool:
     return restrictions.is_owner_enforced or restrictions.block.ignore_public_acls or _cluster_ignores_acls(db)
 
 
+def are_new_acls_ignored(db: sqlite3.Connection, path: str) -> bool:
+    """Return True if a public flag at ``path`` would be accepted, but have no effect."""
+    restrictions = load_restrictions(db, path)
+    if restrictions.is_owner_enforced or restrictions.block.block_public_acls:
+        return False
+    return restrictions.block.ignore_public_acls or _cluster_ignores_acls(db)
+
+
 class PublicAccessGuard:
     """Checks the commands that make something public against the restrictions of its bucket."""
 

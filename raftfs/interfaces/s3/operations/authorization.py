@@ -214,8 +214,6 @@ def _needs_for_object(call: S3Call, operation: S3Operation, actions: str) -> Ite
 
 def _actions_for_upload_headers(call: S3Call) -> str:
     actions = ""
-    if call.request.header("x-amz-acl") == PUBLIC_READ:
-        actions += ",publish"
     lock = call.requested_lock
     if lock is not None and lock.mode is not None:
         actions += ",set-retention"

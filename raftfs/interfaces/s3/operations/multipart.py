@@ -169,7 +169,7 @@ async def create_upload(call: S3Call) -> Response:
         },
     }
     await public_access.prepare_acl_before_write(call)
-    if public_access.requested_acl(call) == PUBLIC_READ:
+    if public_access.requested_acl(call) == PUBLIC_READ and await public_access.keeps_public_acl(call):
         metadata[_PUBLIC_KEY] = "true"
     headers = {}
     if call.request.header("x-amz-checksum-type") and not call.request.header("x-amz-checksum-algorithm"):

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs import errors
-from raftfs.common import buckets
+from raftfs.common import buckets, permissions
 from raftfs.common.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.common.net.tokens import public_share_name
 from raftfs.common.protocol.write_frames import Acl
@@ -51,11 +51,30 @@ async def prepare_public_write(call: S3Call) -> bool:
     ``before_format_6.share_version`` after the write."""
     await require_acls_enabled(call)  # the nodes would reject the write, but only after the whole transfer
     if await call.store.supports_public_versions():
-        call.writes_public = True
+        call.writes_public = not call.is_directory_key or await keeps_public_acl(call)
         return False
     if call.is_directory_key:
         raise directory_acl_error()
     return True
+
+
+async def keeps_public_acl(call: S3Call) -> bool:
+    """Return True if the key may publish the object, and False if ``public-read`` is to be dropped, because it has no
+    effect. Otherwise, raise AccessDenied.
+
+    The nodes decide this for each write of a file (``service.ignored_acls``). This is for the ACLs that they do not see
+    as part of a write: that of a directory, and that of a multipart upload, which another key may complete.
+    """
+    if call.grants is None:  # every role that can write includes the action
+        return True
+    if permissions.allows(await call.fetch_grants(), "publish", call.path, is_directory=call.is_directory_key):
+        return True
+    _, block = await load_restrictions(call)
+    if block.ignore_public_acls or (await call.bucket_cache.cluster_settings()).ignore_public_acls:
+        return False
+    denial = S3Error("AccessDenied", f"permission denied: this request requires put,publish:{call.path}")
+    denial.denied_path = call.path
+    raise denial
 
 
 def directory_acl_error() -> S3Error:
