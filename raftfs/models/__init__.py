@@ -905,6 +905,7 @@ class NodeReport(_Response):
     - ``permission_problem``: why the node could not read a chunk that it has not read or replaced since.
     - ``verifies_pages``: whether it verifies each page of its database when it reads it; null before release 0.4.0.
     - ``listen_problem``: why other machines cannot reach the node at its advertised host name.
+    - ``encryption_problem``: why the node cannot confirm the cluster setting ``encrypted_storage``, if that is 1.
     """
 
     id: str
@@ -922,6 +923,7 @@ class NodeReport(_Response):
     permission_problem: str | None = None
     verifies_pages: bool | None = None
     listen_problem: str | None = None
+    encryption_problem: str | None = None
 
 
 class ClusterStatus(_Response):
@@ -1261,7 +1263,7 @@ class SnapshotList(_Response):
 
 
 class Settings(_Response):
-    """The cluster-wide settings. All but the first two are null before data format 5, the last two before format 6.
+    """The cluster-wide settings. A setting is null if the cluster's data format does not have it yet.
 
     - ``history_age_s``, ``history_versions``: overwritten and deleted versions are retained for this many seconds, up
       to this many versions per file.
@@ -1273,6 +1275,8 @@ class Settings(_Response):
     - ``personal_key_s``: how many seconds a personal key lasts after its owner's last sign-in; 0 allows no new keys.
     - ``ignore_public_acls``: 1 applies S3's ``IgnorePublicAcls`` to the whole cluster, whatever a bucket specifies.
     - ``allow_anonymous_writes``: 1 lets bucket policies allow uploads and deletions without credentials.
+    - ``encrypted_storage``: 1 declares that all data directories are on encrypted storage, so that S3 accepts requests
+      for ``AES256``. raftfs itself encrypts nothing. Standbys and backups do not get this setting.
     """
 
     history_age_s: int
@@ -1285,6 +1289,7 @@ class Settings(_Response):
     personal_key_s: int | None = None
     ignore_public_acls: int | None = None
     allow_anonymous_writes: int | None = None
+    encrypted_storage: int | None = None
 
 
 class SettingsPatch(_Request):
@@ -1300,6 +1305,7 @@ class SettingsPatch(_Request):
     personal_key_s: int | None = Field(default=None, ge=0, le=limits.PERSONAL_KEY_S_MAX)
     ignore_public_acls: int | None = Field(default=None, ge=0, le=1)
     allow_anonymous_writes: int | None = Field(default=None, ge=0, le=1)
+    encrypted_storage: int | None = Field(default=None, ge=0, le=1)
 
 
 CORS_ORIGIN_PATTERN: Final = r"\*|[a-z][a-z0-9+.-]*://[A-Za-z0-9_.:*\[\]-]+"

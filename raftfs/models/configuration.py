@@ -38,6 +38,8 @@ SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
 SECRET_SECTIONS: Final[tuple[Section, ...]] = ("tokens", "links")
 ADMIN_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "access_policies", *SECRET_SECTIONS)
 """The sections that only administrators may read, and that a backup therefore gets in encrypted form."""
+SITE_SETTINGS: Final = frozenset({"encrypted_storage"})
+"""The cluster settings that are never copied, because they describe machines that the copy does not run on."""
 
 _Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 _TimeMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]

@@ -271,13 +271,14 @@ def settings(
     ] = None,
     yes: Yes = False,
 ) -> None:
-    """Show or change the settings for retention, scheduled snapshots, single sign-on and public ACLs.
+    """Show or change the settings for retention, scheduled snapshots, single sign-on and S3.
 
     Overwritten and deleted versions are kept for history_age_s, up to history_versions versions per file. A snapshot is
     created every snapshot_every_s (0: never) and kept for snapshot_keep_s; with snapshot_locked=1, nobody can delete it
     before then. retention_days_max limits new locks. A session lasts session_s, and a personal key personal_key_s after
     its owner's last sign-in. ignore_public_acls=1 suspends every public-read ACL and public share with listing.
     allow_anonymous_writes=1 lets bucket policies allow uploads and deletions without credentials.
+    encrypted_storage=1 declares that you have encrypted every node's disk, so that S3 accepts requests for AES256.
     Settings that end in _s take seconds, or a duration such as 6h or 6mo. On a terminal, reducing the history to less
     than half needs a confirmation.
     """

@@ -7,10 +7,17 @@ from collections.abc import Sequence
 from typing import Final
 
 _ORIGINS_DIGEST_BYTES: Final = 8
+_ENCRYPTED: Final = "+encrypted"
 
 
-def make_stamp(data_format: int, bucket_digest: str, default_origins: Sequence[str]) -> str:
-    return f"{data_format}-{bucket_digest}-{_digest_of(default_origins)}"
+def make_stamp(data_format: int, bucket_digest: str, default_origins: Sequence[str], *, is_encrypted: bool) -> str:
+    flag = _ENCRYPTED if is_encrypted else ""
+    return f"{data_format}-{bucket_digest}{flag}-{_digest_of(default_origins)}"
+
+
+def declares_encrypted_storage(stamp: str) -> bool:
+    """Return True if the cluster setting ``encrypted_storage`` was on when the stamp was made."""
+    return _ENCRYPTED in stamp
 
 
 def data_format_of(stamp: str) -> int:

@@ -50,8 +50,8 @@ VERSION_ID: Final = "Raftfs-Version-Id"  # of an entry, or of the delete marker 
 
 BUCKET_STAMP: Final = "Raftfs-Bucket-Stamp"
 """The data format, a digest that changes with the configuration and the lifecycle rules of the bucket that a request
-has accessed, and a digest of the default CORS origins (``protocol.bucket_stamp``). It validates an S3 gateway's cached
-copy of them. Not part of the public API."""
+has accessed, the setting ``encrypted_storage``, and a digest of the default CORS origins (``protocol.bucket_stamp``).
+It validates an S3 gateway's cached copy of them. Not part of the public API."""
 
 WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
 AUTHOR: Final = "Raftfs-Author"

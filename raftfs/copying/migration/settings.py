@@ -47,7 +47,10 @@ OPTIONAL_SETTINGS: Final = (
     "website",
 )
 """The settings that an import can skip."""
-NOT_ENCRYPTED: Final = "raftfs does not encrypt objects: encrypt its disks, then pass --skip encryption"
+NOT_ENCRYPTED: Final = (
+    "raftfs does not encrypt objects: encrypt its disks, declare that with `raftfs cluster settings "
+    "encrypted_storage=1`, then pass --skip encryption"
+)
 
 _UNSUPPORTED: Final = {
     "replication": ("Rule", "raftfs replicates whole clusters with `raftfs replicate`"),

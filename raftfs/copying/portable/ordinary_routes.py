@@ -103,7 +103,7 @@ class OrdinaryRouteReader:
         return None
 
     async def _read_settings(self) -> dict[str, int]:
-        return (await Cluster(self._client).settings()).model_dump(exclude_none=True)
+        return (await Cluster(self._client).settings()).model_dump(exclude=set(models.SITE_SETTINGS), exclude_none=True)
 
     async def _read_buckets(self) -> list[models.BucketRecord]:
         records = []

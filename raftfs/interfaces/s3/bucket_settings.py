@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http import bucket_stamps
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, decode_setting, decode_versioning
-from raftfs.common.protocol.bucket_stamp import confirms_origins, data_format_of
+from raftfs.common.protocol.bucket_stamp import confirms_origins, data_format_of, declares_encrypted_storage
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError, Unauthorized
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
@@ -17,6 +17,8 @@ from raftfs.interfaces.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecyc
 from raftfs.models import Settings
 
 VERSION_ID_HEADER: Final = "x-amz-version-id"
+ENCRYPTION_HEADER: Final = "x-amz-server-side-encryption"
+AES256: Final = "AES256"
 _CACHED_BUCKETS_MAX: Final = 10_000
 
 
@@ -38,6 +40,11 @@ class BucketSettings(NamedTuple):
     def stores_version_ids(self) -> bool:
         """Whether the nodes find and delete versions by their IDs."""
         return data_format_of(self.stamp) >= Since.VERSION_IDS
+
+    @property
+    def encryption_header(self) -> dict[str, str]:
+        """The header that every object has if the cluster's storage is declared as encrypted."""
+        return {ENCRYPTION_HEADER: AES256} if declares_encrypted_storage(self.stamp) else {}
 
     def version_id_of(self, entry: StoredObject) -> str:
         """Return the object's version ID, even if an older node has not sent it; "" without versioning."""

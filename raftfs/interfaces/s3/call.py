@@ -260,7 +260,7 @@ class S3Call:
     async def headers_after_write(
         self, revision: int, version_id: str | None, size: int, metadata: Mapping[str, str]
     ) -> dict[str, str]:
-        """Return the headers with the version ID and the expiration of an object just written, if it has them.
+        """Return the headers with the version ID, encryption and expiration of an object just written, if it has them.
         ``version_id`` is what the node has reported for the data written at ``revision``."""
         try:
             settings = await self.bucket_settings_for(self.bucket_path)
@@ -268,7 +268,8 @@ class S3Call:
             return new_version_header(version_id)
         if not self.is_directory_key:
             version_id = settings.versioning.version_id(version_id or "", revision)
-        return new_version_header(version_id) | settings.lifecycle.expiration_header(self.key, size, metadata)
+        headers = new_version_header(version_id) | settings.encryption_header
+        return headers | settings.lifecycle.expiration_header(self.key, size, metadata)
 
 
 def xml_response(

@@ -29,7 +29,7 @@ from raftfs.interfaces.s3.admin.routes import has_admin_path
 from raftfs.interfaces.s3.auth import signature_v4
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.auth.signature_v4 import Signer
-from raftfs.interfaces.s3.bucket_settings import BucketSettings, new_version_header
+from raftfs.interfaces.s3.bucket_settings import ENCRYPTION_HEADER, BucketSettings, new_version_header
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call
 from raftfs.interfaces.s3.operations import deleting, objects, writing
 from raftfs.interfaces.s3.operations.object_versions import delete_marker_headers
@@ -46,7 +46,7 @@ Resume: TypeAlias = Callable[[http.Request, S3Request, Continuation], Awaitable[
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
     "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
-    FORCE_DELETE, SNOWBALL_EXTRACT, *lock_headers.NAMES,
+    FORCE_DELETE, SNOWBALL_EXTRACT, ENCRYPTION_HEADER, *lock_headers.NAMES,
 )  # fmt: skip
 """Headers that may need further requests to the cluster, or that a frame does not carry."""
 
@@ -143,7 +143,7 @@ class S3FastWrites:
 def _put_response(call: S3Call, new: BufferedObject, result: FramedResponse) -> Response | None:
     if (settings := _confirmed_settings(call, result)) is None:
         return None
-    headers = objects.checksum_headers(new.sums)
+    headers = objects.checksum_headers(new.sums) | settings.encryption_header
     if settings.is_versioned:
         headers |= new_version_header(_header(result, VERSION_ID))
     return Response(headers=headers | settings.lifecycle.expiration_header(call.key, len(new.data), new.metadata))

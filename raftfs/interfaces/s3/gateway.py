@@ -32,6 +32,7 @@ from raftfs.interfaces.s3.local_reads import LocalReads
 from raftfs.interfaces.s3.notify.position import DeliveryPositionFile
 from raftfs.interfaces.s3.operations import authorization, buckets, policies, post_forms, sts
 from raftfs.interfaces.s3.operations.routing import find_operation
+from raftfs.interfaces.s3.operations.settings import encryption
 from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.errors import S3Error, node_error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import PAYLOAD_HASH, S3Request, is_bucket_name, new_request_id
@@ -144,7 +145,8 @@ class S3Gateway:
         request.copy_headers_from_query()
         operation, call = find_operation(request), self._build_request_context(request, signer, payload)
         call.reject_unsupported_headers()
-        return await authorization.run_authorized(call, operation, self._restriction_of(signer))
+        handle = partial(authorization.run_authorized, call, operation, self._restriction_of(signer))
+        return await encryption.run_if_provided(call, handle)
 
     def _restriction_of(self, signer: Signer) -> KeyRestriction | None:
         return self._keys.restriction_of(signer.access_key, signer.secret)
@@ -198,7 +200,7 @@ class S3Gateway:
         if operation.name == "GetBucketLocation" and await policies.reveals_location(self._keys.gateway_store, call):
             return buckets.location_response(self._settings.region)
         try:
-            return await operation.handler(call)
+            return await encryption.run_if_provided(call, partial(operation.handler, call))
         except S3Error as error:
             if error.code == "InvalidAccessKeyId":  # the nodes require a token for this path
                 raise node_error("AccessDenied") from None
@@ -232,7 +234,7 @@ class S3Gateway:
         signer = await self._authenticate(lambda secret_of: scheme.authenticate_form(form.fields, secret_of))
         call = self._build_request_context(post_forms.apply_form_to_request(request, form), signer, UNSIGNED_PAYLOAD)
         await authorization.authorize(call, post_forms.OPERATION, self._restriction_of(signer))
-        return await post_forms.post_object(call, form, now)
+        return await encryption.run_if_provided(call, partial(post_forms.post_object, call, form, now))
 
     async def _handle_preflight(self, request: S3Request) -> Response:
         if not await self._cors_headers(request):

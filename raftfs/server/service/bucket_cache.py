@@ -13,6 +13,7 @@ from raftfs.common.protocol.bucket_stamp import make_stamp
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Result, Stat
 from raftfs.server.state.lifecycle.table import load_lifecycle
+from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
 _BUCKETS_MAX: Final = 10_000
 _STAMP_BYTES: Final = 10
@@ -49,7 +50,8 @@ def describe_directory(reader: Reader, directory: Stat) -> BucketState:
     rules = None if lifecycle is None else (lifecycle.version, lifecycle.set_ms)
     digest = blake3(msgspec.msgpack.encode((parts, rules))).hexdigest(_STAMP_BYTES)
     default_origins = reader.cors_origins() if is_bucket_path(directory.path) else []
-    stamp = make_stamp(reader.applied_position().format, digest, default_origins)
+    is_encrypted = is_bucket_path(directory.path) and reader.run_query(is_storage_declared_encrypted)
+    stamp = make_stamp(reader.applied_position().format, digest, default_origins, is_encrypted=is_encrypted)
     return BucketState(versioning, stamp, 0 if lifecycle is None else lifecycle.version)
 
 

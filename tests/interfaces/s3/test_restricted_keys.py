@@ -67,6 +67,9 @@ def test_each_operation_needs_exactly_its_actions(endpoint: Endpoint, root: Key)
 
     wrong = []
     requests = dict([*ObjectRequests(root, "exact", "in/"), *bucket_requests(root, "exact", "exact-spare")])
+    requests["PutBucketEncryption"] = lambda: Request(
+        "PUT", "/exact?encryption", "<ServerSideEncryptionConfiguration/>"
+    )
     for name, prepare in requests.items():
         needs = NEEDS.get(name) or table.BY_NAME[name.partition(",")[0]].actions
         needed = permissions.actions_of(needs)

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.common.disk.direct_io import try_write_direct
+from raftfs.server.encrypted_storage import find_encryption_problem
 from raftfs.testing import ClusterError, LocalCluster
 from tests.docs.conftest import code_blocks
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -75,6 +76,11 @@ def test_fscrypt_hides_contents_names_and_secrets(tmp_path: Path, monkeypatch: p
                 fs.write(f"/{name}", small)
                 fs.write("/large", large)
                 secret = fs.admin.tokens.create("app", ["reader:/"], s3=True)
+                fs.admin.cluster.set_settings({"encrypted_storage": 1})
+                assert fs.admin.cluster.status().node.encryption_problem is None
+            (data / "elsewhere").symlink_to(root)
+            assert find_encryption_problem(data) == f"{data}/elsewhere uses neither fscrypt nor dm-crypt"
+            (data / "elsewhere").unlink()
             cluster.stop("n1")
             (disk / "plain").write_bytes(b"an unencrypted file")
             run("sync", "--file-system", disk)
@@ -100,6 +106,7 @@ def test_btrfs_compresses_chunks_and_grows_by_a_disk(tmp_path: Path) -> None:
     with loop_devices(tmp_path, 3, data, "mkfs.btrfs") as devices:
         names = {**dict(zip(("/dev/sdb", "/dev/sdc", "/dev/sdd"), devices, strict=True)), "/var/lib/raftfs": data}
         run_recipe("mkfs.btrfs", names)
+        assert find_encryption_problem(data) == f"{data} uses neither fscrypt nor dm-crypt"
         with (data / "direct").open("wb") as file, mmap.mmap(-1, MIB) as aligned, memoryview(aligned) as view:
             assert not try_write_direct(file.fileno(), view), "older kernels would not compress the chunks"
         with (

@@ -18,6 +18,7 @@ from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Response
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Pruned, RaftfsError
+from raftfs.interfaces.s3.bucket_settings import ENCRYPTION_HEADER
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
 from raftfs.interfaces.s3.operations import public_access, writing
@@ -32,7 +33,12 @@ from raftfs.interfaces.s3.protocol.xml import Value, time_from_ms
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
 
-_MODIFYING_HEADERS: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x-amz-checksum-algorithm")
+_MODIFYING_HEADERS: Final = (
+    "x-amz-storage-class",
+    "x-amz-website-redirect-location",
+    "x-amz-checksum-algorithm",
+    ENCRYPTION_HEADER,
+)
 """Headers that, like the directives, make a copy differ from its source."""
 _ATTEMPTS_MAX: Final = 10
 

@@ -115,6 +115,7 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
             if value := request.query.get(parameter):
                 headers[name] = attributes.encode_standard_header(name, value)
     headers |= settings.version_header(entry)
+    headers |= settings.encryption_header
     if settings.lifecycle.version and not (isinstance(entry, Version) and entry.until is not None):
         headers |= settings.lifecycle.expiration_header(request.key, entry.size, entry.metadata, entry.modified_ms)
     return headers

@@ -15,7 +15,13 @@ from raftfs.interfaces.s3.operations.table import CHECKSUMS, OPERATIONS, S3Opera
 from raftfs.interfaces.s3.protocol import checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.interfaces.s3.protocol.ignored_names import log_ignored
-from raftfs.interfaces.s3.protocol.request import SESSION_TOKEN, SIGV4_PARAMETERS, SUBRESOURCES, S3Request
+from raftfs.interfaces.s3.protocol.request import (
+    DEFAULT_HEADER_VALUES,
+    SESSION_TOKEN,
+    SIGV4_PARAMETERS,
+    SUBRESOURCES,
+    S3Request,
+)
 
 Verdict = Literal["accept", "ignore", "reject"]
 
@@ -23,8 +29,6 @@ _COMMON_HEADERS: Final = frozenset({
     "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
     "x-amz-sdk-checksum-algorithm", "x-amz-trailer", SESSION_TOKEN,
 })  # fmt: skip
-_DEFAULT_VALUES: Final = ("", "false", "off")
-"""Header values that are equivalent to omitting the header."""
 CONDITION_HEADERS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
 _SIGV2_PARAMETERS: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
@@ -155,4 +159,4 @@ def _unaccepted_headers(
 
 
 def _is_default_header_value(name: str, value: str) -> bool:
-    return value in _DEFAULT_VALUES or (name, value) == ("x-amz-bucket-namespace", "global")
+    return value in DEFAULT_HEADER_VALUES or (name, value) == ("x-amz-bucket-namespace", "global")

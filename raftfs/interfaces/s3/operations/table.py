@@ -11,6 +11,7 @@ from dataclasses import KW_ONLY, dataclass
 from typing import Final, Literal
 
 from raftfs.common.http import Response
+from raftfs.interfaces.s3.bucket_settings import ENCRYPTION_HEADER
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.operations import (
     buckets,
@@ -26,6 +27,7 @@ from raftfs.interfaces.s3.operations import (
 )
 from raftfs.interfaces.s3.operations.settings import (
     acl,
+    encryption,
     lifecycle,
     object_lock,
     public_access_block,
@@ -80,7 +82,7 @@ _ACL_HEADERS: Final = "x-amz-acl x-amz-grant-full-control"
 CHECKSUMS: Final = "x-amz-checksum"
 _NEW_OBJECT: Final = (
     f"{_ACL_HEADERS} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match "
-    f"if-none-match {' '.join(lock_headers.NAMES)}"
+    f"if-none-match {ENCRYPTION_HEADER} {' '.join(lock_headers.NAMES)}"
 )
 _BYPASS: Final = "x-amz-bypass-governance-retention"
 _LISTING: Final = "?delimiter ?encoding-type ?prefix"
@@ -93,11 +95,11 @@ _COPY_SOURCE: Final = (
     "x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner"
 )
 
-_SSE_HEADER: Final = "x-amz-server-side-encryption"
-_SSE_C_PREFIX: Final = f"{_SSE_HEADER}-customer-"
+_SSE_PREFIX: Final = f"{ENCRYPTION_HEADER}-"  # the options of KMS and of customer keys
+_SSE_C_PREFIX: Final = f"{_SSE_PREFIX}customer-"
 _COPY_SOURCE_PREFIX: Final = "x-amz-copy-source-"
 _GRANT_PREFIX: Final = "x-amz-grant-"
-_PROTECTION_PREFIXES: Final = f"{_SSE_HEADER} {_GRANT_PREFIX} x-amz-object-lock-"
+_PROTECTION_PREFIXES: Final = f"{_SSE_PREFIX} {_GRANT_PREFIX} x-amz-object-lock-"
 _SPECIAL_WRITE_HEADERS: Final = "content-range x-amz-write-offset-bytes x-amz-rename-source"
 
 OPERATIONS: Final = (
@@ -165,10 +167,12 @@ OPERATIONS: Final = (
         accepts="?encoding-type ?max-parts ?part-number-marker", rejects=_SSE_C_PREFIX),
     S3Operation("UploadPart", "PUT /bucket/key?uploadId", multipart.upload_part,
         actions="put", on="path", check="nodes", unsigned="bucket policy",
-        accepts=f"?partNumber {CHECKSUMS} x-amz-checksum-algorithm", rejects=f"{_SSE_HEADER} content-range"),
+        accepts=f"?partNumber {CHECKSUMS} x-amz-checksum-algorithm {ENCRYPTION_HEADER}",
+        rejects=f"{_SSE_PREFIX} content-range"),
     S3Operation("UploadPartCopy", "PUT /bucket/key?uploadId copy", multipart.upload_part_copy,
         actions="put", on="path", check="overlap", unsigned="bucket policy",
-        accepts=f"?partNumber {_COPY_SOURCE} x-amz-copy-source-range", rejects=f"{_SSE_HEADER} {_COPY_SOURCE_PREFIX}"),
+        accepts=f"?partNumber {_COPY_SOURCE} x-amz-copy-source-range {ENCRYPTION_HEADER}",
+        rejects=f"{_SSE_PREFIX} {_COPY_SOURCE_PREFIX}"),
     # This and PostObject would store a Snowball archive instead of its members.
     S3Operation("CreateMultipartUpload", "POST /bucket/key?uploads", multipart.create_upload,
         actions="put", on="path", check="overlap", unsigned="bucket policy",
@@ -176,7 +180,8 @@ OPERATIONS: Final = (
         rejects=f"{_PROTECTION_PREFIXES} {SNOWBALL_EXTRACT}"),
     S3Operation("CompleteMultipartUpload", "POST /bucket/key?uploadId", multipart.complete_upload,
         actions="put", on="path", check="overlap", unsigned="bucket policy",
-        accepts=f"{CHECKSUMS} x-amz-checksum-type x-amz-mp-object-size if-match if-none-match", rejects=_SSE_HEADER),
+        accepts=f"{CHECKSUMS} x-amz-checksum-type x-amz-mp-object-size if-match if-none-match {ENCRYPTION_HEADER}",
+        rejects=_SSE_PREFIX),
     S3Operation("AbortMultipartUpload", "DELETE /bucket/key?uploadId", multipart.abort_upload,
         actions="abort-uploads", on="path", check="overlap", unsigned="bucket policy",
         accepts="x-amz-if-match-initiated-time", rejects=""),
@@ -276,7 +281,9 @@ OPERATIONS: Final = (
         actions="configure", on="path", check="overlap", unsigned="never", accepts=CHECKSUMS, rejects=""),
     S3Operation("GET ?accelerate", "GET /bucket?accelerate", unsupported_settings.default_value_handler("accelerate"),
         actions="get-policy", on="path", check="overlap", unsigned="never", accepts="", rejects=""),
-    S3Operation("GET ?encryption", "GET /bucket?encryption", unsupported_settings.not_configured_handler("encryption"),
+    S3Operation("PutBucketEncryption", "PUT /bucket?encryption", encryption.put_configuration,
+        actions="configure", on="path", check="overlap", unsigned="never", accepts=CHECKSUMS, rejects=""),
+    S3Operation("GET ?encryption", "GET /bucket?encryption", encryption.get_configuration,
         actions="get-settings", on="path", check="overlap", unsigned="never", accepts="", rejects=""),
     S3Operation("DELETE ?encryption", "DELETE /bucket?encryption", unsupported_settings.delete_nothing,
         actions="configure", on="path", check="overlap", unsigned="never", accepts="", rejects=""),

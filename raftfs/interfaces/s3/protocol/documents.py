@@ -63,6 +63,10 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
     },
     "RequestPaymentConfiguration": {"Payer": TEXT},
     "Retention": {"Mode": TEXT, "RetainUntilDate": TEXT, "EventHold": UNSUPPORTED, "EventHoldDuration": UNSUPPORTED},
+    "ServerSideEncryptionConfiguration": {"Rule": {
+        "ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": TEXT, "KMSMasterKeyID": TEXT}, "BucketKeyEnabled": TEXT,
+        "BlockedEncryptionTypes": {"EncryptionType*": TEXT},
+    }},
     "Tagging": {"TagSet": _TAG_SET_SCHEMA},
     "VersioningConfiguration": {
         "MfaDelete": TEXT, "Status": TEXT, "ExcludeFolders": TEXT, "ExcludedPrefixes*": {"Prefix": TEXT},

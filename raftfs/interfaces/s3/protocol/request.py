@@ -26,6 +26,8 @@ PAYLOAD_HASH: Final = "x-amz-content-sha256"
 FORCE_DELETE: Final = "x-minio-force-delete"
 TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 SNOWBALL_EXTRACT: Final = "x-amz-meta-snowball-auto-extract"
+DEFAULT_HEADER_VALUES: Final = ("", "false", "off")
+"""Header values that are equivalent to omitting the header."""
 SUBRESOURCES: Final = frozenset({
     "abac", "accelerate", "acl", "analytics", "annotation", "attributes", "cors", "default-storage-class", "delete",
     "encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location", "logging",

@@ -14,7 +14,7 @@ from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.compatibility.formats import Since
 from raftfs.models import configuration as models
-from raftfs.models.configuration import ADMIN_SECTIONS, SECRET_SECTIONS, SECTIONS
+from raftfs.models.configuration import ADMIN_SECTIONS, SECRET_SECTIONS, SECTIONS, SITE_SETTINGS
 from raftfs.server.api.cluster.configuration_records import bucket_record, import_command, to_record
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -166,7 +166,8 @@ def _add_unpaged_parts(page: models.ConfigurationPage, sections: Collection[str]
     fencing_token = reader.run_query(load_highest_fencing_token)
     page.configuration["counters"] = {"revision": reader.newest_revision(), "fencing_token": fencing_token}
     if "settings" in sections:
-        page.configuration["settings"] = reader.settings()
+        settings = reader.settings()
+        page.configuration["settings"] = {name: settings[name] for name in settings if name not in SITE_SETTINGS}
     if "cors_origins" in sections:
         page.configuration["cors_origins"] = reader.cors_origins()
     counts = reader.run_query(exports.count_access_records, now_ms)

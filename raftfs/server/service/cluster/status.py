@@ -26,6 +26,7 @@ from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
 from raftfs.server.service.placement.witness import report_witness
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
+from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
 WAITING_TO_JOIN: Final = (
     "this node has no data, and does not form a new cluster because %s shows that one was formed before. It waits for "
@@ -112,6 +113,7 @@ class ClusterView:
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
         self.listen_problem: str | None = None
+        self.encryption_problem: str | None = None  # as of the node's start
         self.permission_problem: Callable[[], str | None] = lambda: None
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
@@ -188,6 +190,7 @@ class ClusterView:
 
     def node_report(self) -> models.NodeReport:
         fsync_s = fsync.latencies.median_s()
+        expects_encryption = self._reader.run_query(is_storage_declared_encrypted)
         return models.NodeReport(
             id=self.node_id,
             version=raftfs.__version__,
@@ -204,6 +207,7 @@ class ClusterView:
             permission_problem=self.permission_problem(),
             verifies_pages=self._reader.verifies_pages,
             listen_problem=self.listen_problem,
+            encryption_problem=self.encryption_problem if expects_encryption else None,
         )
 
     def owns_slots(self, member: str) -> bool:

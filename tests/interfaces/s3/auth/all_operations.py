@@ -23,6 +23,7 @@ DOCUMENTS: dict[str, Any] = {
     "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
     "Policy": '{"Statement": []}', "PublicAccessBlockConfiguration": {},
     "ObjectLockConfiguration": {"ObjectLockEnabled": "Enabled"}, "Retention": {}, "LegalHold": {"Status": "OFF"},
+    "ServerSideEncryptionConfiguration": {"Rules": []},
 }  # fmt: skip
 
 

@@ -166,6 +166,7 @@ def test_a_second_subresource_is_rejected() -> None:
 def test_supported_names_all_exist_in_the_model(operation: str) -> None:
     extra = {
         "if-match", "if-none-match",  # minio-go sends them with CreateMultipartUpload
+        "x-amz-server-side-encryption",  # MinIO's SDKs repeat it in later requests of a multipart upload
         "?encoding-type",  # other stores support it for ListParts
         "x-amz-meta-", "x-amz-checksum", "x-amz-checksum-algorithm", "x-amz-checksum-type",  # sent by older SDKs
         "?metadata", "x-minio-force-delete", "x-amz-tagging-directive",  # MinIO's extensions
@@ -264,7 +265,7 @@ def test_headers_in_a_presigned_url_are_restored_and_checked() -> None:
     sent.copy_headers_from_query()
     assert find_operation(sent).name == "PutObject"
     assert [name for name in sent.headers if name.startswith("x-amz")] == ["x-amz-meta-a"]
-    sent = request("PutObject", query="x-amz-checksum-crc32=AAAAAQ%3D%3D&x-amz-server-side-encryption=AES256")
+    sent = request("PutObject", query="x-amz-checksum-crc32=AAAAAQ%3D%3D&x-amz-server-side-encryption-context=e30")
     del sent.headers["Authorization"]
     sent.copy_headers_from_query()
     assert sent.headers["x-amz-checksum-crc32"] == "AAAAAQ=="

@@ -19,7 +19,7 @@ import pytest
 from raftfs import errors
 from raftfs.common import paths
 from raftfs.fault_injection.simulation.checks.tables import check_tables
-from raftfs.server.service.caller import Caller, current_caller
+from raftfs.server.service.caller import Caller
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import commands as c
 from raftfs.server.state.files.quotas import load_quota
@@ -143,8 +143,7 @@ async def send_unchecked(site: Site, caller: Caller, operations: list[c.Command]
     command = c.Transaction([], operations)
     with site.cluster.leader.access.acting_as(caller):
         site.cluster.leader.access.authorize(command)
-        token = current_caller().token
-    envelope = c.Envelope(command, site.cluster.clock.wall_ms(), token=token)
+    envelope = c.Envelope(command, site.cluster.clock.wall_ms(), token=caller.token)
     raise_if_rejected(await site.consensus.propose(c.encode(envelope), timeout_s=30))
 
 

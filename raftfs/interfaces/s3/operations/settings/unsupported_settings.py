@@ -12,7 +12,6 @@ from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.interfaces.s3.protocol.xml import Value
 
 _NOT_CONFIGURED_ERRORS: Final[Mapping[str, str]] = {
-    "encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "replication": "ReplicationConfigurationNotFoundError",
     "website": "NoSuchWebsiteConfiguration",
 }
