@@ -34,6 +34,12 @@ def add_method(base: type, name: str, function: Callable[..., Any], namespace: t
         HIDDEN_NAMES.add(name)
 
 
+def is_overridden(client: object, owner: type, name: str) -> bool:
+    """Return True if a subclass or a patch has replaced a method of ``owner``. Where a release called that method, the
+    library must then still call it, instead of sending a cheaper request."""
+    return getattr(getattr(client, name), "__func__", None) is not getattr(owner, name)
+
+
 def earlier_name(method: F) -> F:
     """Decorate a method that has no new name. It is defined as ``_name``, so that editors do not offer it, and becomes
     the method ``name`` of its class."""

@@ -712,12 +712,14 @@ _LeaseSeconds = Annotated[
 
 class LeaseRequest(_Request):
     """The body of ``POST /v1/leases``, which acquires the lease ``name`` for ``ttl_s`` seconds if no one holds it.
-    ``name`` has the form of a path. ``holder`` is a human-readable description of the client.
+    ``name`` has the form of a path. ``holder`` is a human-readable description of the client. With
+    ``if_no_waiters``, the request also fails with ``lease_held`` if other clients are waiting for the lease.
     """
 
     name: str
     holder: str = Field(min_length=1, max_length=limits.LEASE_HOLDER_BYTES_MAX)
     ttl_s: _LeaseSeconds = limits.LEASE_S_DEFAULT
+    if_no_waiters: bool | None = None
 
 
 class LeaseRenewal(_Request):

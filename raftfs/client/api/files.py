@@ -702,10 +702,10 @@ class FileOperationsMixin(ListingMixin):
         """Conditions are checked now, to save the program's work, and again when the file is closed."""
         selected = check_write_options(kind, options)
         normal = paths.normalize_target(path)
-        existing = await self._stat_or_none(normal, timeout=options.get("timeout"))
+        existing, has_seen_parent = await self._look_up_target(normal, options.get("timeout"))
         if_match = options.get("if_match")
         if existing is None:
-            if not options.get("parents"):
+            if not has_seen_parent and not options.get("parents"):
                 with adding_hints_to_errors(no_directory=_PARENTS_HINT):
                     await self._check_parent_directory(normal, options.get("timeout"))
         elif "if_absent" in selected:

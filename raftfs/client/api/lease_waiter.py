@@ -40,7 +40,7 @@ class LeaseWaiter:
         self._target = f"/v1/waiters{quote_path(name)}"
         self._query = {"waiter": make_key()}
         self._permit: asyncio.Task[bool] | None = None  # done once the server may hold this waiter's requests
-        self.has_queue = True  # False if the server is too old
+        self.has_queue = False  # whether it may be in a queue, which an old server does not have
 
     async def __aenter__(self) -> Self:
         return self
@@ -60,8 +60,15 @@ class LeaseWaiter:
     def left_s(self) -> float:
         return self._deadline_s - time.monotonic()
 
-    def acquisition_timeout_s(self, ttl_s: float) -> float:
+    @property
+    def _may_wait_in_vain(self) -> bool:
+        """Whether the wait has no end, although the endpoints may be wrong."""
+        return self._timeout_s == math.inf and not has_any_responded(self._transport.channel.failover.members.urls)
+
+    def acquisition_timeout_s(self, ttl_s: float) -> float | None:
         """An acquisition with an unknown outcome may block the lease for its TTL, so it is retried for that long."""
+        if self._may_wait_in_vain:
+            return None
         return min(max(self.left_s, _DECISIVE_REQUEST_S_MIN), max(ttl_s, self._transport.options.deadline_s))
 
     def _turn_timeout_s(self) -> float | None:
@@ -74,8 +81,8 @@ class LeaseWaiter:
         """Pause after a failed request. Raise its error if the time is up, or if it is not that of an outage."""
         if isinstance(error, NotTrusted) or not isinstance(error, Unavailable | DeadlineExceeded | UnknownOutcome):
             raise error
-        if self._timeout_s == math.inf and not has_any_responded(self._transport.channel.failover.members.urls):
-            raise error  # the endpoints are probably wrong
+        if self._may_wait_in_vain:
+            raise error
         is_last_pause = self.left_s <= limits.LEASE_ASK_S_MAX
         await asyncio.sleep(min(self.left_s, limits.LEASE_ASK_S_MAX))
         if is_last_pause:
@@ -108,6 +115,7 @@ class LeaseWaiter:
     async def _request_turn(self, wait_s: float) -> LeaseTurn | None:
         query = {**self._query, "wait": f"{wait_s:.3f}"}
         request = Request("POST", self._target, query=query, is_held=wait_s > 0, timeout_s=self._turn_timeout_s())
+        self.has_queue = True
         try:
             turn = await self._transport.send(request, partial(read_response_as_model, LeaseTurn))
         except legacy.NO_LEASE_QUEUES:
@@ -118,7 +126,6 @@ class LeaseWaiter:
         except RaftfsError as error:
             error.outcome = "not_applied"
             raise
-        self.has_queue = True
         self._has_reported_outage = False
         self._query["ticket"] = str(turn.ticket)
         return turn

@@ -13,12 +13,15 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from urllib.parse import quote
 
 from raftfs import limits
+from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.lease_waiter import LeaseWaiter
 from raftfs.client.api.namespace import C, Namespace, call
+from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
 from raftfs.common import paths
+from raftfs.compatibility.earlier_methods import is_overridden
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import build_model
@@ -144,9 +147,13 @@ class Leases(Namespace[C]):
         """Acquire a free lease for ``ttl_s`` seconds, and return a ``LeaseEntry`` with its fencing token.
         ``holder`` is the same as for ``lease``. This call neither waits nor takes a place among those that do. Pass the
         result to writes as ``lease``. Raises LeaseHeld, Forbidden."""
-        body = _build_request(name, holder, ttl_s)
+        return await self._send_acquisition(_build_request(name, holder, ttl_s), timeout)
+
+    async def _send_acquisition(self, body: LeaseRequest, timeout: float | None) -> LeaseEntry:
         acquiring = self._write("POST", "/v1/leases", body, LeaseEntry, timeout)
-        return await create_or_undo(self._client._transport, acquiring, lambda entry: self.release(name, entry.token))
+        return await create_or_undo(
+            self._client._transport, acquiring, lambda entry: self.release(body.name, entry.token)
+        )
 
     @call(was="lease_renew")
     async def renew(
@@ -217,16 +224,46 @@ class AsyncLease(HeldLease):
             raise RuntimeError(f"the lease {self.name} can be entered only once: call `lease` again for a new one")
         _build_request(self.name, self._holder, self._ttl_s)  # reject invalid arguments before waiting
         async with LeaseWaiter(self._calls._transport, self.name, self._wait_s) as waiter:
-            await self._acquire_in_turn(waiter)
+            if not await self._try_acquire_uncontended(waiter):
+                await self._acquire_in_turn(waiter)
         self._owner_pid = os.getpid()
         self._renewal_task = asyncio.create_task(self._renew_until_lost(), name=f"renewal of {self.name}")
         return self
+
+    def _acquisition_timeout_s(self, waiter: LeaseWaiter) -> float | None:
+        return waiter.acquisition_timeout_s(self._ttl_s) if self._waits_in_outage else None
+
+    async def _try_acquire_uncontended(self, waiter: LeaseWaiter) -> bool:
+        """Acquire the lease with one request, if nobody holds or awaits it. Return False to join its queue instead."""
+        if is_overridden(self._calls, EarlierAsyncNames, "lease_acquire"):
+            return False
+        body = _build_request(self.name, self._holder, self._ttl_s).model_copy(update={"if_no_waiters": True})
+        sent_s = time.monotonic()
+        try:
+            entry = await Leases(self._calls)._send_acquisition(body, self._acquisition_timeout_s(waiter))
+        except legacy.NO_UNCONTENDED_ACQUISITION:
+            return False
+        except LeaseHeld:
+            if waiter.left_s <= 0:
+                raise
+            return False
+        except RaftfsError as error:
+            if not self._waits_in_outage:
+                raise
+            await waiter.pause_or_raise(error)
+            return False
+        if time.monotonic() - sent_s > self._ttl_s / 2:  # it has waited out an outage, and might not be renewed in time
+            await self._give_back(entry.token)
+            return False
+        self._extend_from(sent_s)
+        self.token = entry.token
+        return True
 
     async def _acquire_in_turn(self, waiter: LeaseWaiter) -> None:
         while True:
             try:
                 await waiter.wait_for_turn()
-                await self._acquire(waiter.acquisition_timeout_s(self._ttl_s) if self._waits_in_outage else None)
+                await self._acquire(self._acquisition_timeout_s(waiter))
                 return
             except LeaseHeld:
                 if waiter.left_s <= 0:
@@ -243,12 +280,15 @@ class AsyncLease(HeldLease):
         sent_s = time.monotonic()
         entry = await leases.acquire(self.name, ttl_s=self._ttl_s, holder=self._holder, timeout=timeout_s)
         self._extend_from(sent_s)
-        if self.lost:
-            # After slow retries the lease may have expired. Release it, or it would block the next attempt.
-            releasing = clean_up(self._calls._transport, leases.release(self.name, entry.token))
-            await asyncio.wait([releasing], timeout=limits.LEASE_HOLD_S_MAX)
+        if self.lost:  # after slow retries
+            await self._give_back(entry.token)
             raise LeaseHeld(f"the lease {self.name} expired before the server responded")
         self.token = entry.token
+
+    async def _give_back(self, token: int) -> None:
+        """Release a lease that was granted too late, or it would block the next attempt."""
+        releasing = clean_up(self._calls._transport, Leases(self._calls).release(self.name, token))
+        await asyncio.wait([releasing], timeout=limits.LEASE_HOLD_S_MAX)
 
     def _extend_from(self, sent_s: float) -> None:
         """Count the TTL from before a confirmed request was sent, because the cluster counts it from a later time."""

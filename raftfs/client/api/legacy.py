@@ -58,6 +58,7 @@ NO_SEALED_SECRETS: Final = (NoSuchRoute, UpgradeUnfinished)  # up to 0.2.1
 NO_VERSION_EXPORT: Final = (UpgradeUnfinished,)  # up to 0.2.1
 NO_COPY_TO_UPLOAD: Final = (InvalidRequest,)  # up to 0.3.0
 NO_LEASE_QUEUES: Final = (NoSuchRoute,)  # up to 0.3.0
+NO_UNCONTENDED_ACQUISITION: Final = (InvalidRequest,)  # up to 0.4.1
 OLD_FRONTEND: Final = (UpgradeUnfinished,)  # up to 0.2.1, in front of newer nodes: see ``require_format_below``
 
 

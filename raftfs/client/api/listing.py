@@ -7,6 +7,7 @@ import builtins
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftfs import limits
@@ -22,9 +23,9 @@ from raftfs.client.time_parsing import Moment
 from raftfs.common import paths
 from raftfs.common.outgoing.sessions import NodeResponse, response_url
 from raftfs.common.paths import StorePath
-from raftfs.common.protocol.headers import WANTS_AUTHORS
+from raftfs.common.protocol.headers import LOOKUP, PARENT_INODE, WANTS_AUTHORS
 from raftfs.common.revisions import StoreRevision
-from raftfs.compatibility.earlier_methods import MYPY, earlier_name
+from raftfs.compatibility.earlier_methods import MYPY, earlier_name, is_overridden
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _WILDCARD: Final = re.compile(r"[*?[]")
+_LOOKUP_STATUSES: Final = frozenset({HTTPStatus.OK, HTTPStatus.NOT_FOUND})
 
 
 class ListingMixin(BaseClientMixin):
@@ -139,6 +141,30 @@ class ListingMixin(BaseClientMixin):
             return await self.stat(path, **options)
         except (NotFound, NotADirectory):
             return None
+
+    async def _look_up_target(self, path: str, timeout: float | None) -> tuple[Entry | None, bool]:
+        """Return the entry at a normalized path, if any, and whether the same request has shown that its parent is a
+        directory. A node need not report that."""
+
+        async def consume(response: NodeResponse) -> tuple[Entry | None, bool]:
+            url = response_url(response)
+            if response.status == HTTPStatus.OK:
+                return responses.parse_entry(path, response.headers, url), True
+            if PARENT_INODE in response.headers:
+                return None, True
+            raise responses.parse_error(response.status, response.headers, b"", url)
+
+        if path != paths.ROOT and not is_overridden(self, ListingMixin, "stat"):
+            target = encoding.file_url_path(path)
+            request = Request("HEAD", target, _LOOKUP_STATUSES, headers={LOOKUP: "true"}, timeout_s=timeout)
+            try:
+                async with enforce_call_timeout(timeout):
+                    return await self._transport.send(request, consume)
+            except (NotFound, NotADirectory):
+                return None, False
+            except IsADirectory:  # from an older server
+                pass
+        return await self._stat_or_none(path, timeout=timeout), False
 
     async def _stat_if_permitted(self, path: StorePath, **options: Any) -> Entry | None:
         try:

@@ -32,8 +32,8 @@ IN_PLACE: Final = "Raftfs-In-Place"
 LOOKUP: Final = "Raftfs-Lookup"
 PARENT_INODE: Final = "Raftfs-Parent-Inode"
 NAMES_REVISION: Final = "Raftfs-Names-Revision"
-"""A mount sends the first with a HEAD. The response may then have the store's revision even if the path is missing, the
-inode of its parent, and the revision of a directory's last change of names. Not part of the public API."""
+"""Mounts and ``open`` send the first with a HEAD. The response may then have the store's revision even if the path is
+missing, the inode of its parent, and the revision of a directory's last change of names. Not part of the public API."""
 
 ANCESTORS_REVISION: Final = "Raftfs-Ancestors-Revision"
 """May be in the response to a HEAD or GET with ``LOOKUP``: no directory above the path has changed its metadata, and

@@ -150,13 +150,16 @@ async def test_waiter_polls_a_server_without_queues(quick: AsyncClient, scripted
     unknown = problem(404, "no_such_route")
     granted = raw(b"HTTP/1.1 201 Created\r\nConnection: close\r\n\r\n" + entry)
     released = raw(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
-    scripted.steps = [unknown, problem(409, "lease_held", "not_applied"), unknown, granted, released]
+    unknown_field = problem(400, "invalid_request", "not_applied")
+    scripted.steps = [unknown_field, unknown, problem(409, "lease_held", "not_applied"), unknown, granted, released]
     async with quick.lease("/job", ttl_s=600) as lease:
         assert lease.token == 7
     assert [seen.target.split("?")[0] for seen in scripted.seen] == [
+        "/v1/leases",
         *["/v1/waiters/job", "/v1/leases"] * 2,
         "/v1/leases/job",
     ]
+    assert b"if_no_waiters" not in scripted.seen[2].body
 
 
 async def test_renewal_that_hangs_at_the_only_endpoint_is_repeated(
@@ -164,12 +167,12 @@ async def test_renewal_that_hangs_at_the_only_endpoint_is_repeated(
 ) -> None:
     entry = b'{"name": "/job", "token": 7, "holder": "me", "acquired_ms": 1, "expires_ms": 2}'
     granted = raw(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + entry)
-    scripted.play(problem(404, "no_such_route"), granted, never_respond, granted)
+    scripted.play(granted, never_respond, granted)
     async with quick.lease("/job", ttl_s=6) as lease:
-        while len(scripted.seen) < 4:
+        while len(scripted.seen) < 3:
             lease.check()
             await asyncio.sleep(0.05)
-    assert scripted.seen[2].key != scripted.seen[3].key
+    assert scripted.seen[1].key != scripted.seen[2].key
 
 
 def test_result_of_acquire_fences_writes(blocking: Client, folder: str) -> None:

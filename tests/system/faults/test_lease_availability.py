@@ -66,9 +66,8 @@ async def test_waiters_obey_their_own_timeouts_in_an_outage(cluster: LocalCluste
         await patient.stat("/")
         with frozen(cluster, "frontend"):
             waiters = [asyncio.create_task(hold(hasty, timeout_s)) for timeout_s in (None, 600)]
-            with pytest.raises(errors.DeadlineExceeded) as caught:
+            with pytest.raises(errors.UnknownOutcome):  # the frontend has received the acquisition
                 await asyncio.wait_for(hold(patient, 1), 60)
-            assert caught.value.outcome == "not_applied"
             assert not any(waiter.done() for waiter in waiters)
         await asyncio.wait_for(asyncio.gather(*waiters), 120)
 

@@ -55,6 +55,8 @@ class LeaseRoutes(RouteGroup):
     )  # fmt: skip
     async def acquire(self, request: Request, write: WriteOptions, body: LeaseRequest) -> Response:
         command = command_from(LeaseAcquire, body, name=normalize(body.name), ttl_ms=round(body.ttl_s * 1000))
+        if body.if_no_waiters:
+            await self.service.lease_queues.require_uncontended(command, write)
         result = await self.service.proposer.write(command, write)
         if not result.replayed:
             self.service.lease_queues.note_acquisition(command.name)
@@ -95,7 +97,8 @@ class LeaseRoutes(RouteGroup):
         "Wait for your turn to acquire a lease.",
         text="Waiters get their turns in order of arrival. Repeat the request until `is_due` is true, and then send "
         "`POST /v1/leases`. If that fails with `lease_held`, continue to wait. A waiter whose next request is "
-        f"{limits.LEASE_WAITER_SILENCE_S_MAX:g} seconds late is skipped. Clients that do not wait can overtake it.",
+        f"{limits.LEASE_WAITER_SILENCE_S_MAX:g} seconds late is skipped. Clients that do not wait can overtake it, "
+        "unless they set `if_no_waiters`.",
         query=(_WAITER, _TICKET, _WAIT),
         headers=(),
         responses={200: ResponseSpec("It is the waiter's turn, or the time has passed.", LeaseTurn)},

@@ -15,14 +15,18 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
+from raftfs.errors import LeaseHeld
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.proposals import Proposer, request_fingerprint
+from raftfs.server.state.commands import LeaseAcquire
 from raftfs.server.state.locking.leases import describe_held_lease, find_lease
 
 _LEASE_PAUSE_S_MAX: Final = 10.0  # how often a waiter at the end of a long queue polls
+_ADMITTED_KEYS_MAX: Final = 10_000
 
 
 class Place(NamedTuple):
@@ -88,6 +92,7 @@ class LeaseQueues:
         self._places = _Capacity(limits.LEASE_WAITERS_MAX)
         self._held_requests = _Capacity(limits.LEASE_HELD_REQUESTS_MAX)
         self._last_ticket = 0
+        self._admitted_keys: dict[str, None] = {}  # the idempotency keys that last passed ``require_uncontended``
         self._sweeper: asyncio.Task[Any] | None = None  # runs while there are waiters
 
     def __repr__(self) -> str:
@@ -119,6 +124,31 @@ class LeaseQueues:
         await self._proposer.read_barrier_as_leader(write)
         waiter = self._find_or_add(name, id, None)
         self._dequeue(waiter)
+
+    async def require_uncontended(self, command: LeaseAcquire, write: WriteOptions) -> None:
+        """Raise LeaseHeld if the lease is held or has waiters. Also raises the same errors as ``wait``.
+
+        A retry passes if an earlier attempt may be in the log, or its client could hold the lease without knowing.
+        """
+        require_role("lock", command.name)
+        self._proposer.require_leader()
+        if self._describe_contention(command.name) is not None:
+            await self._proposer.read_barrier_as_leader(write)  # applies the releases and attempts of earlier terms
+            contention = self._describe_contention(command.name)
+            if contention is not None and not self._was_admitted(command, write):
+                raise LeaseHeld(contention, outcome="not_applied")
+        if write.key is not None:
+            lru_put(self._admitted_keys, write.key, None, _ADMITTED_KEYS_MAX)
+
+    def _was_admitted(self, command: LeaseAcquire, write: WriteOptions) -> bool:
+        if write.key in self._admitted_keys:
+            return True
+        return self._proposer.find_earlier_result(write, request_fingerprint(command)) is not None
+
+    def _describe_contention(self, name: str) -> str | None:
+        newcomer = _Waiter(name, "", None, self._last_ticket + 1)
+        obstacle, _ = self._find_obstacle(newcomer)
+        return obstacle
 
     def note_acquisition(self, name: str) -> None:
         """Drop the waiter whose turn it was. If another client was faster, it returns with its ticket."""

@@ -116,5 +116,5 @@ def test_doctor_reports_a_node_that_cannot_confirm_the_declaration(endpoint: End
 
 
 def test_declaration_is_not_exported_to_backups_and_standbys(endpoint: Endpoint) -> None:
-    exported = get_json(endpoint, "/v1/configuration")["configuration"]["settings"]
+    exported = get_json(endpoint, "/v1/configuration?sections=settings")["configuration"]["settings"]
     assert get_json(endpoint, "/v1/cluster/settings").keys() - exported.keys() == {"encrypted_storage"}

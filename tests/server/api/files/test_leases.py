@@ -153,6 +153,24 @@ async def test_ticket_restores_a_place_and_a_delayed_request_does_not(api: ApiDr
     assert [(await ask(api, waiter))["is_due"] for waiter in ("new", "future")] == [False, True]
 
 
+@pytest.mark.usefixtures("patient")
+async def test_uncontended_acquisition_overtakes_nobody_and_can_be_retried(api: ApiDriver, service: Service) -> None:
+    async def acquire(key: str) -> Any:
+        body = {"name": "/job", "holder": "me", "ttl_s": 3600, "if_no_waiters": True}
+        return (await api("POST", "leases", body, Idempotency_Key=key))[1]
+
+    token = (await acquire("first"))["token"]
+    # As at a new leader, which knows the first attempt only from the log.
+    service.lease_queues = LeaseQueues(service.context, service.proposer, silence_s=3600)
+    await ask(api, "waiting")
+    assert (await acquire("first"))["token"] == token
+    assert "me holds the lease" in (await acquire("second"))["detail"]
+    await api("DELETE", "leases/job")
+    assert "has waited longer" in (await acquire("third"))["detail"]
+    await api("DELETE", "waiters/job?waiter=waiting")
+    assert (await acquire("fourth"))["token"] > token
+
+
 async def test_silent_waiter_is_skipped(api: ApiDriver, service: Service) -> None:
     service.lease_queues = LeaseQueues(service.context, service.proposer, hold_s=3600, silence_s=0.2)
     assert (await ask(api, "dead"))["is_due"]
