@@ -28,8 +28,8 @@ def without_ignored_acls(command: C, caller: Caller, reader: Reader) -> C:
             if not lacks_only_publish or not reader.run_query(are_new_acls_ignored, path):
                 return command
             changes = {"public": False}
-        case commands.CommitChunk(file=file) | commands.PatchFile(file=file) if file.public:
-            changes = {"file": without_ignored_acls(file, caller, reader)}
+        case _ if isinstance(command, commands.WrappedWrite) and command.file.public:
+            changes = {"file": without_ignored_acls(command.file, caller, reader)}
         case commands.Transaction(operations=operations):
             changes = {"operations": [without_ignored_acls(one, caller, reader) for one in operations]}
         case _:
