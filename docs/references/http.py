@@ -24,7 +24,7 @@ ROUTES_WITH_EXAMPLES = ("files", "dirs", "rename", "copy", "compose", "transacti
 APPLICATION_SECTIONS = {
     "Uploads": ("uploads", "upload"),
     "Archives and thumbnails": ("archive", "thumbnails"),
-    "Versions and retention": ("bookmark", "forget", "version-tags", "retention", "legal-hold"),
+    "Versions and retention": ("bookmark", "copy-version", "forget", "version-tags", "retention", "legal-hold"),
     "Sharing": ("public", "shares", "share", "link"),
     "Leases and locks": ("leases", "lease", "waiters", "locks"),
     "Sign-in and personal keys": ("whoami", "providers", "provider", "session", "keys", "key", "temporary-keys"),

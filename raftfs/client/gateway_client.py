@@ -24,7 +24,7 @@ from raftfs.client.http.download import Download, enforce_call_timeout, open_dow
 from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.request import Request
+from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import (
     parse_entry,
     parse_error,
@@ -48,7 +48,7 @@ from raftfs.common.protocol.bucket_stamp import data_format_of
 from raftfs.common.protocol.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
 from raftfs.common.protocol.key_listing import KeyListingPage
 from raftfs.common.protocol.local_reads import HEARTBEAT_TARGET, LocalResponse
-from raftfs.common.protocol.upload_names import Owner
+from raftfs.common.protocol.upload_names import Owner, multipart_name
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
@@ -63,7 +63,7 @@ from raftfs.errors import (
     Unavailable,
 )
 from raftfs.models import Entry, EntryList, Grant, ObjectLockRequest, S3Secret, UploadList, VersionList
-from raftfs.models.transactions import FilePart
+from raftfs.models.transactions import ComposeRequest, CopyVersionRequest, CopyVersionResult, FilePart
 
 AclScope = Literal["all", "shares"]
 
@@ -318,14 +318,18 @@ class GatewayClient(AsyncClient):
         return await self._fetch_json(pending.as_request(), Entry)
 
     async def put_key(
-        self, write: FramedWrite, data: bytes, conditions: Mapping[str, str], lock: ObjectLockRequest | None
+        self, write: FramedWrite, data: bytes, lock: ObjectLockRequest | None, *, if_absent: bool, if_etag: str | None
     ) -> Entry:
-        """Write an S3 object. ``conditions`` are request headers. Raises BucketNotFound."""
+        """Write an S3 object. Raises BucketNotFound."""
+        query = write.query() | encoding.object_lock_query_params(lock)
+        if if_etag is not None:
+            query["if_etag"] = if_etag
+        conditions = encoding.condition_headers(None, if_absent)
         body = BytesBody(data)
         request = Request(
             "PUT",
             write.url_path(),
-            query=write.query() | encoding.object_lock_query_params(lock),
+            query=query,
             headers={**encoding.content_headers(write.content_type, write.metadata), **conditions},
             body=body,
             mutation=True,
@@ -389,6 +393,19 @@ class GatewayClient(AsyncClient):
         query |= {} if before is None else {"before": str(before)}
         request = Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query)
         return await self._fetch_json(request, VersionList)
+
+    async def copy_version(self, body: CopyVersionRequest) -> CopyVersionResult:
+        return await self._fetch_json(json_request("POST", "/v1/copy-version", body, None), CopyVersionResult)
+
+    async def compose_key(self, body: ComposeRequest, multipart_id: str | None) -> Entry:
+        """Compose an S3 object from stored parts, and atomically end the multipart upload, if one is given."""
+        query = {} if multipart_id is None else {"completes": multipart_id}
+        return await self._fetch_json(json_request("POST", "/v1/compose", body, None, query=query), Entry)
+
+    async def abort_multipart(self, multipart_id: str) -> None:
+        """Raises UploadNotFound if the multipart upload has ended already."""
+        request = Request("DELETE", f"/v1/uploads/{multipart_name(multipart_id)}", mutation=True)
+        await self._transport.send(request, read_response)
 
     async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
         """Create an empty upload for ``path``. It expires after the time in the cluster setting ``upload_expiry_s``."""

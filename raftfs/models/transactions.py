@@ -13,6 +13,7 @@ from raftfs.models import (
     REVISION_MAX,
     Author,
     CopyRequest,
+    Entry,
     EntryType,
     MetadataPatch,
     MoveRequest,
@@ -103,7 +104,8 @@ class _FileContent(_Request):
 
 class WriteOperation(_FileContent, _Importable):
     """Create or replace a file. ``if_match`` is the revision that the existing file must have. ``as_key`` creates
-    missing parent directories, but never the bucket; it requires data format 8."""
+    missing parent directories, but never the bucket. ``if_etag`` is S3's ``If-Match``: the file must exist, and have
+    one of these S3 ETags. Both require data format 8."""
 
     op: Literal["write"] = "write"
     path: str
@@ -116,6 +118,7 @@ class WriteOperation(_FileContent, _Importable):
     public: bool | None = None
     imported: ImportedVersion | None = None
     as_key: bool | None = None
+    if_etag: str | None = None
 
 
 class FilePart(_Request):
@@ -158,7 +161,8 @@ def wrong_version_error(path: str, found: int, expected: int) -> Conflict:
 
 
 class ComposeRequest(_Request):
-    """Create or replace the file at ``path`` with the concatenation of ``parts``. ``as_key`` is as for a write."""
+    """Create or replace the file at ``path`` with the concatenation of ``parts``. ``as_key`` and ``if_etag`` are as
+    for a write."""
 
     path: str
     parts: list[FilePart] = Field(max_length=COMPOSE_PARTS_MAX)
@@ -170,6 +174,7 @@ class ComposeRequest(_Request):
     object_lock: ObjectLockRequest | None = None
     public: bool | None = None
     as_key: bool | None = None
+    if_etag: str | None = None
 
 
 class ComposeOperation(ComposeRequest, _Importable):
@@ -177,6 +182,29 @@ class ComposeOperation(ComposeRequest, _Importable):
 
     op: Literal["compose"] = "compose"
     imported: ImportedVersion | None = None
+
+
+class CopyVersionRequest(_Request):
+    """The body of ``POST /v1/copy-version``. ``version_id`` selects a version of ``source``; the default is the current
+    one. It must meet ``source_condition``, and yields ``conflict`` unless it has ``source_revision``.
+
+    The copy has the source's content type and metadata unless ``replace_metadata`` is set, and its S3 tags unless
+    ``replace_tags`` is. The other fields apply to ``target``, as in ``PUT /v1/files/{path}``.
+    """
+
+    source: str
+    target: str
+    version_id: _VersionId | None = None
+    source_revision: _FileRevision | None = None
+    source_condition: ObjectConditionRequest | None = None
+    replace_metadata: bool = False
+    replace_tags: bool = False
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    if_absent: bool = False
+    if_etag: str | None = None
+    object_lock: ObjectLockRequest | None = None
+    acl: Literal["public-read", "private"] | None = None
 
 
 class AppendOperation(_FileContent, _Importable):
@@ -372,6 +400,13 @@ class OperationResult(_Response):
     size: int
     revision: FileRevision
     version_id: str | None = None
+
+
+class CopyVersionResult(_Response):
+    """The new version, and the one that it is a copy of."""
+
+    target: Entry
+    source: OperationResult
 
 
 class TransactionResult(_Response):

@@ -93,6 +93,7 @@ ROUTES: Final = {
     ),
     "rename": Route("/v1/rename", _POST_PATHS, slow="POST"),
     "copy": Route("/v1/copy", _POST_PATHS, slow="POST"),
+    "copy-version": Route("/v1/copy-version", _POST_PATHS, quick="POST"),
     "public": Route("/v1/public", _POST_PATHS, slow="POST"),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS, slow="POST"),

@@ -55,6 +55,10 @@ def multipart_name(multipart_id: str) -> str:
     return f"s3u-{multipart_id}"
 
 
+def is_multipart_name(name: str) -> bool:
+    return name.startswith("s3u-") and MULTIPART_ID.fullmatch(name.removeprefix("s3u-")) is not None
+
+
 def multipart_id_of_part(name: str) -> str | None:
     """Return the id of the multipart upload if the name is that of a part's data or record."""
     match = _PART.fullmatch(name) or _OLDER_PART_DATA.fullmatch(name)

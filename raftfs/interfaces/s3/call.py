@@ -252,9 +252,9 @@ class S3Call:
         """Return the settings of the bucket that contains ``path``; see ``BucketSettingsCache.read``."""
         return await self.bucket_cache.read(_bucket_path_of(path))
 
-    async def version_header(self, entry: Entry, bucket: str | None = None) -> dict[str, str]:
-        """Return the object's version id header, or no header if ``bucket`` (default: the request's) is unversioned."""
-        settings = await self.bucket_settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
+    async def version_header(self, entry: Entry) -> dict[str, str]:
+        """Return the object's version id header, or no header if the bucket is unversioned."""
+        settings = await self.bucket_settings_for(self.bucket_path)
         return settings.version_header(entry)
 
     async def headers_after_write(

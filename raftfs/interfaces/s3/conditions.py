@@ -1,14 +1,12 @@
 """Conditional requests, based on ETags and dates.
 
-Read conditions are evaluated here. For a write, the object is read and checked first; its revision then becomes a
-precondition that the store checks atomically with the change.
+Read conditions are evaluated here. Those of a write travel with it, and the state machine evaluates them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftfs.common.http.conditions import (
     NOT_MODIFIED_NAMES,
@@ -18,6 +16,7 @@ from raftfs.common.http.conditions import (
     last_modified,
     list_header,
     parse_http_date,
+    split_etags,
 )
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
@@ -28,16 +27,16 @@ from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.models import Entry
-
-_S = TypeVar("_S")
-_T = TypeVar("_T")
+from raftfs.models.transactions import ObjectConditionRequest
 
 
 class WriteCondition(NamedTuple):
-    """A write precondition: the object must not exist (``if_absent``) or must have the revision ``if_match``."""
+    """A write precondition: the object must not exist (``if_absent``), must have the revision ``if_match``, or must
+    have one of the ETags in the header value ``if_etag``."""
 
     if_absent: bool = False
     if_match: FileRevision | None = None
+    if_etag: str | None = None
 
 
 class DeleteCondition(NamedTuple):
@@ -101,36 +100,53 @@ def evaluate_read_conditions(headers: Headers, entry: StoredObject, *, prefix: s
     return prefix + failed
 
 
+def copy_source_condition(headers: Headers) -> ObjectConditionRequest | None:
+    """Return what ``evaluate_read_conditions`` would require of a copy's source. An ETag overrides a date."""
+    condition = ObjectConditionRequest()
+    if (text := _etags_header(headers, "x-amz-copy-source-if-match")) is not None:
+        condition.etags = split_etags(text)
+    elif date := _date_header(headers, "x-amz-copy-source-if-unmodified-since"):
+        condition.modified_until_s = int(date.timestamp())
+    if (text := _etags_header(headers, "x-amz-copy-source-if-none-match")) is not None:
+        condition.other_etags = split_etags(text)
+    elif date := _date_header(headers, "x-amz-copy-source-if-modified-since"):
+        condition.modified_from_s = int(date.timestamp()) + 1
+    return condition if condition.model_fields_set else None
+
+
+def _etags_header(headers: Headers, name: str) -> str | None:
+    """Bytes that are not UTF-8 cannot be sent to a node, and match no ETag anyway."""
+    text = list_header(headers, name)
+    return None if text is None else text.encode(errors="replace").decode()
+
+
+def _date_header(headers: Headers, name: str) -> datetime | None:
+    return parse_date(headers[name]) if name in headers else None
+
+
 async def write_condition(call: S3Call) -> WriteCondition:
-    """Return the store precondition for a write's conditional headers. Raise S3Error if it already fails."""
-    if_match = list_header(call.request.headers, "If-Match")
+    """Return the store precondition for a write's conditional headers. If the nodes cannot compare the ETag, this
+    does, and may raise S3Error."""
+    if_match = _etags_header(call.request.headers, "If-Match")
     if_none_match = list_header(call.request.headers, "If-None-Match")
     if if_none_match is not None:
         if if_match is not None or if_none_match.strip() != "*":
             raise not_implemented_error("If-None-Match with anything but *")
         return WriteCondition(if_absent=True)
-    if if_match is None:
-        return WriteCondition()
+    condition = WriteCondition(if_etag=if_match)
+    if call.has_key_commands and not call.is_directory_key:
+        return condition
+    return await check_etag_now(call, condition)
+
+
+async def check_etag_now(call: S3Call, condition: WriteCondition) -> WriteCondition:
+    """Raise S3Error if the condition's ETag does not match now. Return a condition on the revision that has it."""
+    if condition.if_etag is None:
+        return condition
     try:
         entry = await call.store.stat(call.path)
     except (NotFound, NotADirectory):
         raise await call.not_found_error() from None
-    if not _etag_matches(if_match, entry):
+    if not _etag_matches(condition.if_etag, entry):
         raise S3Error("PreconditionFailed", Condition="If-Match")
     return WriteCondition(if_match=entry.revision)
-
-
-async def write_conditionally(
-    condition: _S, refresh: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]
-) -> _T:
-    """Call ``write(condition)``. If the precondition fails, retry for as long as ``refresh`` returns a different one.
-
-    A metadata change gives an object a new revision but keeps its ETag, so the client's condition may still hold.
-    """
-    while True:
-        try:
-            return await write(condition)
-        except S3Error as error:
-            if error.code != "PreconditionFailed" or (current := await refresh()) == condition:
-                raise
-            condition = current

@@ -210,6 +210,10 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/copy", WRITE, 200, _move("/team/moved/f", "/team/w/<n>")),
         Row("/v1/copy", WRITE_ALL, 200, _move("/team/moved/f", "/tea/w/<n>")),
     ],
+    ("copy-version", "POST"): [
+        Row("/v1/copy-version", WRITE, 200, {"source": "/team/moved/f", "target": "/team/w/<n>"}),
+        Row("/v1/copy-version", WRITE_ALL, 200, {"source": "/team/moved/f", "target": "/tea/w/<n>"}),
+    ],
     ("public", "POST"): [Row("/v1/public", WRITE, 200, {"path": "/team/w/<n>", "public": False}, _FILE)],
     ("undelete", "POST"): [
         Row("/v1/undelete", WRITE, 201, {"from": "/team/w/<n>"}, _REMOVED),

@@ -45,6 +45,9 @@ _UPLOAD = [("PUT", f"/v1/uploads?path={_F}&upload=<n>", b"x")]
 _WORM = [("PUT", "/v1/files/team/worm/<n>", b"x")]
 _RETENTION = {"mode": "governance", "retain_until_ms": 2**42}
 _MOVE = {"from": _F, "to": f"{_F}-2"}
+_NULL_COPY = {"source": "/<n>/f", "version_id": "null", "target": _F}
+_NULL = [*_BUCKET, ("PUT", "/v1/files/<n>/f", b"null")]
+_OLD_NULL = [*_NULL, ("PATCH", "/v1/buckets/<n>", {"versioning": "Enabled"}), ("PUT", "/v1/files/<n>/f", b"new")]
 _SEES_ATTRIBUTES = "list,get-tags,get-retention,tag,set-retention,set-legal-hold,publish"
 _WRITER = ",".join(ACTIONS)
 
@@ -80,6 +83,11 @@ CASES = [
     Case("put", "POST /v1/compose", {"path": _F, "parts": [{"upload": "<n>"}]}, _UPLOAD),
     Case("put,get", "POST /v1/compose", {"path": f"{_F}-2", "parts": [{"path": _F}]}, _FILE),
     Case("put,get-versions", "POST /v1/compose", {"path": _F, "parts": [{"path": _F, "revision": "<old>"}]}, _REPLACED),
+    Case("put,get", "POST /v1/copy-version", {"source": _F, "target": f"{_F}-2"}, _FILE),
+    Case("put,get,publish", "POST /v1/copy-version", {"source": _F, "target": _F, "acl": "public-read"}, _FILE),
+    Case("put,get", "POST /v1/copy-version", _NULL_COPY, _NULL),
+    Case("put,get,get-versions", "POST /v1/copy-version", _NULL_COPY, _OLD_NULL),
+    Case("put,get", f"PUT /v1/files{_F}?if_etag=*", b"x", _FILE, alternatives=_SEES_ATTRIBUTES),
     Case("put,publish", f"PUT /v1/files{_F}?parents&acl=public-read", b"x"),
     Case("put,set-legal-hold", "PUT /v1/files/team/worm/<n>?legal_hold", b"x"),
     Case("put,set-retention", f"PUT /v1/files/team/worm/<n>?retention_mode=governance&retain_until_ms={2**42}", b"x"),

@@ -23,7 +23,7 @@ from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call, directory_for_key_prefix
 from raftfs.interfaces.s3.operations import forced_deletion
-from raftfs.interfaces.s3.operations.copying import CopySourceObject
+from raftfs.interfaces.s3.operations.copy_request import CopySourceObject
 from raftfs.interfaces.s3.operations.listing import list_page
 from raftfs.interfaces.s3.operations.table import S3Operation
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error

@@ -17,9 +17,10 @@ from raftfs.common.http import Response
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors, xml_response
-from raftfs.interfaces.s3.conditions import DeleteCondition, write_conditionally
+from raftfs.interfaces.s3.conditions import DeleteCondition
 from raftfs.interfaces.s3.operations import forced_deletion, writing
 from raftfs.interfaces.s3.operations.legacy import key_writes
+from raftfs.interfaces.s3.operations.legacy.key_writes import write_conditionally
 from raftfs.interfaces.s3.operations.object_versions import (
     can_exist,
     delete_marker_headers,

@@ -21,7 +21,7 @@ from raftfs.common.http.request import is_digits
 from raftfs.common.net.tokens import make_upload_name
 from raftfs.common.protocol.upload_names import MULTIPART_ID, PartNames, multipart_name
 from raftfs.common.revisions import FileRevision
-from raftfs.errors import Conflict, Pruned, RaftfsError
+from raftfs.errors import Conflict, Pruned, RaftfsError, UploadNotFound
 from raftfs.interfaces.s3.call import (
     OWNER_ELEMENT,
     PARTS_MAX,
@@ -31,18 +31,18 @@ from raftfs.interfaces.s3.call import (
     translate_write_errors,
     xml_response,
 )
-from raftfs.interfaces.s3.conditions import parse_date, write_condition
+from raftfs.interfaces.s3.conditions import check_etag_now, parse_date, write_condition
 from raftfs.interfaces.s3.operations import public_access
-from raftfs.interfaces.s3.operations.copying import CopySourceObject, download_and_checksum
-from raftfs.interfaces.s3.operations.legacy import before_format_6
+from raftfs.interfaces.s3.operations.copy_request import CopySourceObject, download_and_checksum, source_version_header
+from raftfs.interfaces.s3.operations.legacy import copies
 from raftfs.interfaces.s3.operations.listing import KeyEncoder
-from raftfs.interfaces.s3.operations.writing import compose, directory_with_content_error
+from raftfs.interfaces.s3.operations.writing import NewVersion, compose, directory_with_content_error
 from raftfs.interfaces.s3.protocol import attributes, checksums
 from raftfs.interfaces.s3.protocol.attributes import Checksums
-from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, to_s3_error
+from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.interfaces.s3.protocol.xml import Element, Value, time_from_ms
 from raftfs.models import ObjectLockRequest, UploadEntry
-from raftfs.models.transactions import ComposeOperation, FilePart
+from raftfs.models.transactions import ComposeRequest, FilePart
 
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
 PART_BYTES_MAX: Final = 5 * 1024**3
@@ -112,8 +112,10 @@ async def _iter_multipart_uploads(
     call: S3Call, path: str, id: str = ""
 ) -> AsyncIterator[tuple[str, MultipartUpload, UploadEntry]]:
     """Yield the multipart uploads at or below ``path`` with their keys, except those that a lifecycle rule aborts."""
-    settings = await call.bucket_settings_for(call.bucket_path)
+    settings = None
     async for entry in _iter_unfinished_uploads(call, multipart_name(id), path):
+        if settings is None:  # after the listing, which has the stamp that saves a request
+            settings = await call.bucket_settings_for(call.bucket_path)
         if entry.metadata.get(_BUCKET_KEY) not in (None, str(settings.created_ms)):  # None: before release 0.4.1
             continue
         upload = _decode_multipart_upload(entry)
@@ -183,7 +185,7 @@ async def create_upload(call: S3Call) -> Response:
     await call.require_bucket()
     if created_ms := (await call.bucket_settings_for(call.bucket_path)).created_ms:
         metadata[_BUCKET_KEY] = str(created_ms)
-    await write_condition(call)
+    await check_etag_now(call, await write_condition(call))
     name = make_upload_name()
     if call.requested_lock is not None:
         await call.require_object_lock()
@@ -258,7 +260,7 @@ async def upload_part_copy(call: S3Call) -> Response:
     number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
     found = await source.locate(call)
     entry = found.entry
-    headers = await source.version_header(call, entry)
+    headers = source_version_header(await source.version_id(call, entry))
     part = source.byte_range_reference(found, *_parse_copied_range(call, entry.size))
     async with _new_part(call, upload.id, number) as names:
         with translate_write_errors(call.key):
@@ -370,7 +372,11 @@ async def abort_upload(call: S3Call) -> Response:
         created = datetime.fromtimestamp(upload.created_ms // 1000, UTC)
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
-    await call.store.delete_upload(multipart_name(upload.id))  # unless this succeeds, the upload can still be completed
+    try:
+        await call.store.abort_multipart(upload.id)  # unless this succeeds, the upload can still be completed
+    except UploadNotFound:
+        if call.has_key_commands:  # a completion came first; older nodes also report this to a repeated request
+            raise
     with suppress(S3Error):  # the upload has ended
         await _discard_upload_parts(call, upload.id)
     return Response(status=204)
@@ -399,7 +405,12 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
     if not any(header in call.request.headers for header in _CONDITION_KEYS.values()):
         call.request.headers = CIMultiDict([*call.request.headers.items(), *upload.conditions.items()])
     condition = await write_condition(call)
-    parts = _validate_requested_parts(requested, await _load_parts(call, upload.id), upload)
+    uploaded = await _load_parts(call, upload.id)
+    try:
+        parts = _validate_requested_parts(requested, uploaded, upload)
+    except S3Error:
+        await _get_requested_upload(call)  # the parts also disappear when the upload ends
+        raise
     sums, size = _combine_part_checksums(call, upload, parts), sum(part.size for part in parts)
     if (declared := call.request.header("x-amz-mp-object-size")) and declared != str(size):
         raise S3Error("InvalidRequest", f"The object is {size} bytes long, but x-amz-mp-object-size is {declared}")
@@ -413,22 +424,20 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
         if value is not None
     }
     needs_share = upload.is_public and await public_access.prepare_public_write(call)
-    operation = ComposeOperation(
-        path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
-        parents=True, object_lock=_without_ended_retention(upload.lock),
-    )  # fmt: skip
-    written = await compose(call, operation, condition)
-    if needs_share:
-        with already_applied("The object was written"):
-            await before_format_6.share_version(call, written.revision)
-    await _end_completed_upload(call, upload.id)
+    request = ComposeRequest(
+        path=call.path,
+        parts=[each.source for each in parts],
+        content_type=upload.content_type,
+        metadata=stored,
+        object_lock=_without_ended_retention(upload.lock),
+    )
+    if call.has_key_commands:
+        written: NewVersion = await compose(call, request, condition, upload.id)
+    else:
+        written = await copies.complete(call, request, condition, upload.id, needs_share=needs_share)
+        call.defer(_discard_upload_parts(call, upload.id))
     headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
     return _completion_response(call, sums, headers)
-
-
-async def _end_completed_upload(call: S3Call, upload: str) -> None:
-    await call.store.discard_uploads([multipart_name(upload)])
-    call.defer(_discard_upload_parts(call, upload))
 
 
 def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockRequest | None:
@@ -440,8 +449,9 @@ def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockReques
 
 def _completion_response(call: S3Call, sums: Checksums, headers: dict[str, str]) -> Response:
     location = {"Location": call.object_url, "Bucket": call.bucket, "Key": call.key}
-    content = {**location, "ETag": f'"{sums.etag}"', **sums.xml_elements}
-    return xml_response("CompleteMultipartUploadResult", content, headers=headers)
+    etag = {"ETag": f'"{sums.etag}"'}  # MinIO's SDKs read the header
+    content = {**location, **etag, **sums.xml_elements}
+    return xml_response("CompleteMultipartUploadResult", content, headers=headers | etag)
 
 
 async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
@@ -455,7 +465,9 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
     upload = call.request.query.get_text("uploadId")
     if attributes.multipart_upload_id_of(entry) != upload:
         raise error
-    await _end_completed_upload(call, upload)  # the request that created the object may have ended before this step
+    # An older gateway ends the upload only after it has created the object, and may have failed in between.
+    await call.store.discard_uploads([multipart_name(upload)])
+    call.defer(_discard_upload_parts(call, upload))
     headers = await call.headers_after_write(entry.contents_revision, entry.version_id, entry.size, entry.metadata)
     return _completion_response(call, attributes.stored_checksums(entry), headers)
 

@@ -76,11 +76,7 @@ async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending:
         written = await writing.put_buffered(call, new, WriteCondition(), pending)
     except S3Error as error:
         if error.code == "AccessDenied" and call.writes_public:
-            try:
-                await public_access.require_acls_enabled(call)
-            except S3Error as more_specific:
-                more_specific.is_from_node = error.is_from_node
-                raise
+            await public_access.explain_denial(call, error)
         if error.code != "PreconditionFailed":
             raise
         await public_access.prepare_acl_before_write(call)  # the ACL is private, but a share covers the path

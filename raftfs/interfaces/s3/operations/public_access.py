@@ -139,6 +139,15 @@ async def require_acls_enabled(call: S3Call) -> None:
         raise S3Error("AccessDenied", "The bucket's public access block has BlockPublicAcls enabled")
 
 
+async def explain_denial(call: S3Call, denial: S3Error) -> None:
+    """Raise a more specific error if the bucket's settings are why the nodes have denied a public write."""
+    try:
+        await require_acls_enabled(call)
+    except S3Error as more_specific:
+        more_specific.is_from_node = denial.is_from_node
+        raise
+
+
 async def load_restrictions(call: S3Call) -> tuple[str | None, PublicAccessBlock]:
     """Return the bucket's current object ownership and public access block, which the client may be unable to read."""
     try:

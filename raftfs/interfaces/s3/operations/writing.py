@@ -9,20 +9,19 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.http.encoding import condition_headers
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.common import paths
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.protocol.key_listing import KeyListingPage
-from raftfs.common.protocol.write_frames import FramedWrite
+from raftfs.common.protocol.write_frames import Acl, FramedWrite
 from raftfs.common.revisions import FileRevision
 from raftfs.common.workers import Gauge
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call, translate_write_errors
-from raftfs.interfaces.s3.conditions import WriteCondition, write_condition, write_conditionally
+from raftfs.interfaces.s3.conditions import WriteCondition, check_etag_now
 from raftfs.interfaces.s3.operations.legacy import key_writes
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.attributes import Checksums
@@ -30,7 +29,7 @@ from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.models.transactions import (
-    ComposeOperation,
+    ComposeRequest,
     MetadataOperation,
     MkdirOperation,
     Operation,
@@ -68,9 +67,10 @@ async def put_body(
     size = content.size
     if size is not None and size <= PLAIN_BODY_BYTES_MAX:
         return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+    await check_etag_now(call, condition)  # the commit would fail, but only after the whole transfer
     pieces = content.pieces()
     with closing(Spool()) as spool:
-        # With If-Match, each concurrent metadata change causes a retry. A retry that resent the body would rarely win.
+        # With a revision, each concurrent metadata change causes a retry. One that resent the body would rarely win.
         if size is not None and size <= CHUNK_BYTES and condition.if_match is None:
             with Reservation(_body_memory) as memory:
                 if await _try_receive_whole(spool, pieces, size, memory):
@@ -116,21 +116,23 @@ async def put_buffered(
 ) -> WriteResult:
     """Store an object. ``pending`` is its unconditional write, if the fast path has already sent it."""
     data, content_type, metadata, sums = new
-
-    async def write(condition: WriteCondition) -> NewVersion:
-        if not call.has_key_commands:
-            return await key_writes.put(call, data, content_type, metadata, condition)
-        async with translate_key_write_errors(call, if_absent=condition.if_absent):
-            if pending is not None:
-                return await call.store.await_pending_write(pending)
-            key = FramedWrite(
-                call.path, content_type, dict(metadata), "as_key", PUBLIC_READ if call.writes_public else ""
-            )
-            headers = condition_headers(condition.if_match, condition.if_absent)
-            return await call.store.put_key(key, data, headers, call.requested_lock)
-
-    written = await write_conditionally(condition, lambda: write_condition(call), write)
+    if call.has_key_commands:
+        written: NewVersion = await _put_key(call, new, condition, pending)
+    else:
+        written = await key_writes.put(call, data, content_type, metadata, condition)
     return WriteResult(written.revision, written.version_id, sums, len(data), metadata)
+
+
+async def _put_key(call: S3Call, new: BufferedObject, condition: WriteCondition, pending: PendingWrite | None) -> Entry:
+    assert condition.if_match is None, "the nodes compare the ETag"
+    async with translate_key_write_errors(call, if_absent=condition.if_absent):
+        if pending is not None:
+            return await call.store.await_pending_write(pending)
+        acl: Acl = PUBLIC_READ if call.writes_public else ""
+        key = FramedWrite(call.path, new.content_type, dict(new.metadata), "as_key", acl)
+        return await call.store.put_key(
+            key, new.data, call.requested_lock, if_absent=condition.if_absent, if_etag=condition.if_etag
+        )
 
 
 async def write_object_from_stream(
@@ -147,32 +149,36 @@ async def write_object_from_stream(
             uploads.discard()
         content = {"upload": name, "size": size} if size else {"data": b""}
         metadata = {**metadata, **attributes.checksums_to_metadata(sums, size)}
-
-        async def write(condition: WriteCondition) -> NewVersion:
-            operation = WriteOperation(
-                path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                if_match=condition.if_match, object_lock=call.requested_lock,
-                public=call.writes_public or None, **content,
-            )  # fmt: skip
-            try:
-                return await commit_key(call, operation)
-            except S3Error as error:
-                if error.code == "NoSuchUpload":  # the client knows of no upload, and would not retry
-                    raise S3Error("ServiceUnavailable", "The cluster aborted the upload. Try again.") from None
-                raise
-
-        written = await write_conditionally(condition, lambda: write_condition(call), write)
+        operation = WriteOperation(
+            path=call.path, content_type=content_type, metadata=metadata, object_lock=call.requested_lock, **content
+        )
+        try:
+            written = await _commit_key(call, operation, condition)
+        except S3Error as error:
+            if error.code == "NoSuchUpload":  # the client knows of no upload, and would not retry
+                raise S3Error("ServiceUnavailable", "The cluster aborted the upload. Try again.") from None
+            raise
         return WriteResult(written.revision, written.version_id, sums, size, metadata)
 
 
-async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
-    """Create an object from parts of other files and uploads."""
-    return await write_conditionally(condition, lambda: write_condition(call), partial(compose_once, call, operation))
+async def _commit_key(call: S3Call, operation: WriteOperation, condition: WriteCondition) -> OperationResult:
+    if not call.has_key_commands:
+        return await key_writes.commit(call, operation, condition)
+    request = TransactionRequest(operations=[operation.model_copy(update=_key_fields(call, condition))])
+    async with translate_key_write_errors(call, if_absent=condition.if_absent):
+        return (await call.store.commit(Transaction(request))).results[-1]
 
 
-async def compose_once(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
-    guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
-    return await commit_key(call, guarded)
+async def compose(
+    call: S3Call, request: ComposeRequest, condition: WriteCondition, multipart_id: str | None = None
+) -> Entry:
+    """Create an object from stored parts, and atomically end the multipart upload, if one is given."""
+    async with translate_key_write_errors(call, if_absent=condition.if_absent):
+        return await call.store.compose_key(request.model_copy(update=_key_fields(call, condition)), multipart_id)
+
+
+def _key_fields(call: S3Call, condition: WriteCondition) -> dict[str, object]:
+    return {**condition._asdict(), "as_key": True, "public": call.writes_public or None}
 
 
 def directory_with_content_error(call: S3Call) -> S3Error:
@@ -207,15 +213,6 @@ async def create_directory_key(
             is_file = present is not None and present.type == "file"
             if error.code != "PreconditionFailed" or condition != WriteCondition() or is_file:
                 raise
-
-
-async def commit_key(call: S3Call, operation: WriteOperation | ComposeOperation) -> OperationResult:
-    """Create an object with its missing directories, provided that the bucket exists."""
-    if not call.has_key_commands:
-        return (await key_writes.commit_operations(call, [operation.model_copy(update={"parents": True})])).results[-1]
-    request = TransactionRequest(operations=[operation.model_copy(update={"parents": False, "as_key": True})])
-    async with translate_key_write_errors(call, if_absent=operation.if_absent):
-        return (await call.store.commit(Transaction(request))).results[-1]
 
 
 @asynccontextmanager

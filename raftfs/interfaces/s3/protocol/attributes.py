@@ -15,8 +15,9 @@ from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import parse_qsl, urlencode
 
 from raftfs import limits
-from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
+from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY
 from raftfs.common.http.proxies import Headers
+from raftfs.common.protocol import object_metadata
 from raftfs.common.protocol.key_listing import KeyListingEntry
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry
 from raftfs.interfaces.s3.protocol import checksums
@@ -31,11 +32,8 @@ OWNER_ID: Final = "raftfs"
 """The nominal owner of all buckets and objects; S3 responses require one."""
 _KEY_PREFIX: Final = "s3:"
 _TAGS_KEY: Final = _KEY_PREFIX + "tags"
-_REDIRECT_KEY: Final = _KEY_PREFIX + "x-amz-website-redirect-location"
-DIRECTORY_FLAG: Final = _KEY_PREFIX + "folder"
-"""The metadata key that marks a directory created as an S3 key with a trailing slash."""
-CONTENT_TYPE_KEY: Final = _KEY_PREFIX + "type"
-"""The metadata key for the content type of directories and unfinished uploads, which have no field for it."""
+DIRECTORY_FLAG: Final = object_metadata.DIRECTORY_FLAG
+CONTENT_TYPE_KEY: Final = object_metadata.CONTENT_TYPE_KEY
 _PART_SIZES_BYTES_MAX: Final = 1024
 _PART_SUMS_BYTES_MAX: Final = 2048
 _AWS_CHUNKED_PATTERN: Final = re.compile(
@@ -85,7 +83,7 @@ class Checksums(NamedTuple):
         return {checksums.xml_element_name(self.algorithm): self.checksum} if self.algorithm else {}
 
 
-EMPTY_OBJECT_SUMS: Final = Checksums("d41d8cd98f00b204e9800998ecf8427e")
+EMPTY_OBJECT_SUMS: Final = Checksums(object_metadata.EMPTY_ETAG)
 
 
 def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums:
@@ -174,23 +172,6 @@ def parts_to_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> di
     return found
 
 
-def metadata_for_copy(
-    source: Entry, requested: Mapping[str, str], *, new_metadata: bool, new_tags: bool
-) -> dict[str, str]:
-    """Return the metadata for a copy of ``source``. ``requested`` replaces the source's metadata if ``new_metadata`` is
-    True, and its tags if ``new_tags`` is True. A website redirect is never copied."""
-    replaceable = without_checksums(source.metadata)  # checksums stay valid, because the copy has the same data
-    found = {
-        key: value for key, value in source.metadata.items()
-        if not (new_tags if key == _TAGS_KEY else new_metadata and key in replaceable) and key not in (_REDIRECT_KEY,
-            CONTENT_TYPE_KEY, DIRECTORY_FLAG)
-    }  # fmt: skip
-    for key, value in requested.items():
-        if new_tags if key == _TAGS_KEY else new_metadata or key == _REDIRECT_KEY:
-            found[key] = value
-    return found
-
-
 def changes_to_remove_tags() -> dict[str, str | None]:
     """Return the metadata change that removes all tags."""
     return {_TAGS_KEY: None}
@@ -201,15 +182,11 @@ def multipart_upload_id_of(entry: Entry) -> str | None:
 
 
 def stored_checksums(entry: StoredObject | KeyListingEntry) -> Checksums:
-    """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
-    so its ETag has a form that S3 clients do not mistake for an MD5."""
+    """Return an object's ETag and checksum."""
     if entry.type == "directory":
         return EMPTY_OBJECT_SUMS
-    found = entry.metadata.get(CHECKSUMS_KEY, "").split(" ")
-    if found.pop(0) == str(entry.size) and len(found) in (1, 4):
-        # Listings call this for every key, and the constructor takes twice as long.
-        return tuple.__new__(Checksums, found if len(found) == 4 else (found[0], "", "", ""))
-    return Checksums(f"{entry.contents_revision or entry.revision:032x}-0")
+    found = object_metadata.file_checksums(entry.metadata, entry.size, entry.contents_revision or entry.revision)
+    return tuple.__new__(Checksums, found)  # listings call this for every key, and the constructor takes twice as long
 
 
 def part_sizes(entry: Entry) -> list[int]:

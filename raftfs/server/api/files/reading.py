@@ -38,6 +38,7 @@ from raftfs.server.api.protocol.authors import (
     author_headers,
     wants_authors,
 )
+from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.conditions import should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
 from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_RESPONSE_HEADERS, object_lock_headers
@@ -280,7 +281,8 @@ class ReadRoutes(RouteGroup):
 
         found, _ = await self.service.files.query(path, parse_read_options(request), read_page, needed=needed)
         next_after = found[-1]["name"] if len(found) == limit else None
-        return json_response({"uploads": found, "next": next_after})
+        headers = bucket_headers(self.service.bucket_cache, path)
+        return json_response({"uploads": found, "next": next_after}, headers=headers)
 
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",

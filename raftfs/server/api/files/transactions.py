@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from raftfs import errors
+from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.paths import normalize
 from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
@@ -23,15 +24,25 @@ from raftfs.server.api.files.writing import (
     entry_response,
     revision_headers,
     set_metadata_command,
+    with_acl,
 )
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.command_fields import command_from
-from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, is_in_place_request
+from raftfs.server.api.protocol.conditions import etag_condition, to_object_condition
+from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, entry_json, is_in_place_request
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import to_object_lock
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
-from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, IN_PLACE_WRITE, REPLAYED, REVISION
+from raftfs.server.api.protocol.parameters import (
+    ACK,
+    IDEMPOTENCY_KEY,
+    IN_PLACE_WRITE,
+    REPLAYED,
+    REVISION,
+    UPLOAD_NAME_SCHEMA,
+)
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import has_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import commands
@@ -48,6 +59,11 @@ _STORE_REVISIONS: Final = Parameter(
     "`revision` and `length` but no `version` is rejected if a file with that revision later replaced the selected "
     "one.",
     {"type": "string", "enum": ["true"]},
+)
+_COMPLETES: Final = Parameter(
+    "completes",
+    "The ID of an S3 multipart upload to `path`, which must exist and ends with this write. Requires data format 8.",
+    UPLOAD_NAME_SCHEMA,
 )
 
 
@@ -73,6 +89,24 @@ class TransactionRoutes(RouteGroup):
     )
     async def copy(self, request: Request, write: WriteOptions, body: CopyRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
+
+    @json_write_endpoint(
+        "POST /v1/copy-version",
+        "Write a file with the content of another version, as S3's CopyObject does.",
+        text="The target must be in an existing bucket; its other parent directories are created. Requires `put` on "
+        "the target, `get` on the source, `get-versions` to name a version, and data format 8.",
+        query=(ACK,),
+        body=shapes.CopyVersionRequest,
+        responses={200: ResponseSpec("The version was copied.", shapes.CopyVersionResult, (REVISION, REPLAYED))},
+        raises=(*_WRITE_ERRORS, errors.BucketNotFound, errors.ObjectLockNotEnabled, errors.UpgradeUnfinished),
+    )
+    async def copy_version(self, request: Request, write: WriteOptions, body: shapes.CopyVersionRequest) -> Response:
+        result = await self.service.proposer.write(_copy_version_command(body), write)
+        assert result.stat is not None, "the state machine answers this command with a stat"
+        (source,) = result.operations
+        entries = {"target": entry_json(result.stat), "source": _operation_result_json(source)}
+        headers = revision_headers(result) | bucket_headers(self.service.bucket_cache, result.stat.path)
+        return json_response(entries, headers=headers)
 
     @json_write_endpoint(
         "POST /v1/public",
@@ -132,7 +166,7 @@ class TransactionRoutes(RouteGroup):
         text="Data that the cluster already stores is not transferred or copied again, except for small fragments. "
         "Source files are read as of the moment when the new file is created, unless a part specifies a "
         "revision.",
-        query=(ACK,),
+        query=(ACK, _COMPLETES),
         headers=(IDEMPOTENCY_KEY, IN_PLACE_WRITE, _STORE_REVISIONS),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
@@ -142,7 +176,14 @@ class TransactionRoutes(RouteGroup):
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
         write = _with_revision_check(request, write)
         command = msgspec.structs.replace(_commit_file_command(body), in_place=is_in_place_request(request.headers))
-        return entry_response(await self.service.composer.compose(command, _parse_compose_parts(body), write))
+        parts = _parse_compose_parts(body)
+        composer = self.service.composer
+        multipart_id = request.query.get("completes")
+        if multipart_id is None:
+            return entry_response(await composer.compose(command, parts, write))
+        return entry_response(
+            await composer.complete_multipart(_check_upload_name(multipart_id), command, parts, write)
+        )
 
 
 def _operation_result_json(one: AppliedOperation) -> dict[str, object]:
@@ -277,6 +318,30 @@ def _move_command(body: MoveRequest) -> commands.Rename | commands.Copy:
     return command_from(commands.Rename, body, source=source, target=target)
 
 
+def _copy_version_command(body: shapes.CopyVersionRequest) -> commands.CopyVersion:
+    check_metadata(body.metadata)
+    file = commands.CommitFile(
+        normalize(body.target),
+        size=0,
+        content_type=check_content_type(body.content_type),
+        metadata=body.metadata,
+        if_absent=body.if_absent,
+        lock=to_object_lock(body.object_lock),
+        as_key=True,
+        condition=etag_condition(body.if_etag),
+    )
+    path = normalize(body.source)
+    source = commands.CopySource(
+        path,
+        body.version_id or "",
+        body.source_revision,
+        to_object_condition(body.source_condition),
+        # Clients name the null version in buckets without versioning too, where `get` is enough.
+        must_be_current=body.version_id == NULL_ID and not has_role("get-versions", path),
+    )
+    return commands.CopyVersion(with_acl(file, body.acl), source, body.replace_metadata, body.replace_tags)
+
+
 def _set_public_command(body: PublicRequest) -> commands.SetPublic:
     return command_from(commands.SetPublic, body, path=normalize(body.path))
 
@@ -302,6 +367,7 @@ def _commit_file_command(
         normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
         if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
         public=bool(body.public), imported=_parse_imported(body), as_key=bool(body.as_key),
+        condition=etag_condition(body.if_etag),
     )  # fmt: skip
 
 

@@ -20,7 +20,12 @@ from raftfs.common.protocol.headers import VERSION_ID
 from raftfs.errors import InvalidRequest
 from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
-from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match, reject_date_conditions
+from raftfs.server.api.protocol.conditions import (
+    etag_condition,
+    parse_if_none_match_star,
+    parse_write_if_match,
+    reject_date_conditions,
+)
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
     check_metadata,
@@ -89,6 +94,9 @@ _ACL: Final = Parameter(
     "listing would expose it. Requires data format 6.",
     {"type": "string", "enum": ["public-read", "private"]},
 )
+_IF_ETAG: Final = Parameter(
+    "if_etag", "S3's `If-Match`: the file must exist, and have one of these S3 ETags. Requires data format 8."
+)
 _PART_STORED: Final = ResponseSpec(
     "The partial upload is stored durably.",
     headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", int_schema()),),
@@ -102,7 +110,7 @@ class WriteRoutes(RouteGroup):
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE_QUERY, PARENTS, AS_KEY, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
+        query=(*WRITE_QUERY, PARENTS, AS_KEY, _IF_ETAG, _ACL, *_UPLOAD_PARAMETERS, _UPLOAD_SIZE, *OBJECT_LOCK_QUERY),
         headers=(IDEMPOTENCY_KEY, IF_MATCH_ON_UPLOAD, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
@@ -120,6 +128,7 @@ class WriteRoutes(RouteGroup):
         more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
         template = with_acl(template, request.query.get("acl"))
+        template = replace(template, condition=etag_condition(request.query.get("if_etag")))
         sha256, lock = parse_repr_digest(request.headers), parse_object_lock_query(request.query)
         require_whole_plain_body(request.headers)
         reject_append_headers(request.headers)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftfs.common.http import proxies
-from raftfs.common.http.conditions import etag_matches, first_failed_condition, has_conditions, parse_etags
+from raftfs.common.http.conditions import etag_matches, first_failed_condition, has_conditions, parse_etags, split_etags
 from raftfs.common.http.header_names import etag
 from raftfs.errors import InvalidRequest, PreconditionFailed
 from raftfs.models.transactions import ObjectConditionRequest
@@ -87,3 +87,7 @@ def to_object_condition(body: ObjectConditionRequest | None) -> ObjectCondition 
     if body is None:
         return None
     return ObjectCondition(body.etags, body.other_etags, body.size, body.modified_from_s, body.modified_until_s)
+
+
+def etag_condition(if_etag: str | None) -> ObjectCondition | None:
+    return None if if_etag is None else ObjectCondition(etags=split_etags(if_etag))

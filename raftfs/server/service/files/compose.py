@@ -36,6 +36,7 @@ from raftfs.server.state.chunks.uploads import find_upload, load_upload
 from raftfs.server.state.commands import (
     Command,
     CommitFile,
+    CompleteMultipart,
     FileVersion,
     Patch,
     PatchFile,
@@ -86,6 +87,22 @@ class FileComposer:
         result = await self._try_patch_without_barrier(command, parts, request_hash, write)
         if result is None:
             result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
+        await self._proposer.await_ack_all_if_requested(write, result)
+        return result
+
+    async def complete_multipart(
+        self, multipart_id: str, command: CommitFile, parts: Sequence[ComposePart], write: WriteOptions
+    ) -> Result:
+        """Like ``compose``, and end a multipart upload in the same command. Raises UploadNotFound if it has ended."""
+        if any(isinstance(part, bytes) for part in parts):
+            raise InvalidRequest("the parts of a multipart upload must be stored already", outcome="not_applied")
+
+        def complete(ready: list[CompleteCommand]) -> CompleteMultipart:
+            assert isinstance(ready[0], CommitFile), "only new bytes become patches"
+            return CompleteMultipart(ready[0], multipart_id)
+
+        request_hash = hash_chunk(_compose_fingerprint(command, parts) + multipart_id.encode())
+        result = await self.propose([(command, parts)], complete, request_hash, write)
         await self._proposer.await_ack_all_if_requested(write, result)
         return result
 

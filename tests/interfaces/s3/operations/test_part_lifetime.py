@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import time
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import urllib3
 from botocore.exceptions import ClientError
 
 from raftfs import Slice, limits
@@ -81,20 +83,43 @@ def test_copied_part_outlives_its_source_and_that_bucket(
 
 @pytest.mark.parametrize("options", [{}, {"IfNoneMatch": "*"}])
 def test_overlapping_completions_all_report_the_object(s3: Any, bucket: str, options: dict[str, str]) -> None:
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     for _ in range(5):
         s3.delete_object(Bucket=bucket, Key="target")
         upload = start_upload(s3, bucket)
         etag = s3.upload_part(**upload, PartNumber=1, Body=os.urandom(100_000))["ETag"]
         with ThreadPoolExecutor(6) as pool:
             responses = [pool.submit(complete, s3, upload, etag, **options) for _ in range(6)]
-        assert len({response.result()["ETag"] for response in responses}) == 1
+        assert len({(one.result()["ETag"], one.result()["VersionId"]) for one in responses}) == 1
+    assert len(s3.list_object_versions(Bucket=bucket)["Versions"]) == 5
 
 
-def test_put_that_fails_with_a_server_error_leaves_no_upload(s3: Any, bucket: str, endpoint: Endpoint) -> None:
-    etag = s3.put_object(Bucket=bucket, Key="k", Body=b"old")["ETag"]  # with If-Match, even a short body is staged
+def test_either_the_completion_or_the_abort_succeeds(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    for delay_ms in range(0, 24, 3):
+        s3.delete_object(Bucket=bucket, Key="target")
+        upload = start_upload(s3, bucket)
+        etag = s3.upload_part(**upload, PartNumber=1, Body=os.urandom(100_000))["ETag"]
+        with ThreadPoolExecutor(2) as pool:
+            completion = pool.submit(complete, s3, upload, etag)
+            time.sleep(delay_ms / 1000)
+            abort = pool.submit(s3.abort_multipart_upload, **upload)
+        failures = [error for one in (completion, abort) if (error := one.exception())]
+        assert [error.response["Error"]["Code"] for error in failures] == ["NoSuchUpload"]
+        assert endpoint.fs.exists(f"/{bucket}/target") == (completion.exception() is None)
+
+
+def test_only_the_request_that_aborted_an_upload_can_be_repeated(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    options = endpoint.fs.options
+    url = f"{options.endpoints[0]}/v1/uploads/s3u-{start_upload(s3, bucket)['UploadId']}"
+    for key, status in (("first", 204), ("first", 204), ("second", 404)):
+        headers = {"Authorization": f"Bearer {options.token}", "Idempotency-Key": key}
+        assert urllib3.request("DELETE", url, headers=headers).status == status
+
+
+def test_put_that_fails_with_a_server_error_leaves_no_upload(bucket: str, endpoint: Endpoint) -> None:
     with failing_gateway(endpoint, "POST /v1/transactions") as other:
         with pytest.raises(ClientError, match="StorageFull"):
-            other.put_object(Bucket=bucket, Key="k", Body=os.urandom(100_000), IfMatch=etag)
+            other.put_object(Bucket=bucket, Key="k", Body=bytes(limits.CHUNK_BYTES + 1))
         wait_until("the deletion of the upload", lambda: not upload_names(endpoint, bucket), 30)
 
 

@@ -1,29 +1,61 @@
 """Writes of keys before data format 8 (releases up to 0.4.1).
 
-A write that creates its parents would also create a missing bucket, so it needs a transaction with a condition.
+A write that creates its parents would also create a missing bucket, so it needs a transaction with a condition. The
+nodes know no ETags: the gateway compares them, and sends the revision that it saw.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeVar
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.common import paths
 from raftfs.interfaces.s3.call import S3Call, translate_write_errors
-from raftfs.interfaces.s3.conditions import WriteCondition
+from raftfs.interfaces.s3.conditions import WriteCondition, write_condition
+from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.models import Entry
 from raftfs.models.transactions import (
+    ComposeOperation,
     Operation,
     OperationResult,
     Precondition,
     TransactionRequest,
     TransactionResult,
+    WriteOperation,
 )
+
+_S = TypeVar("_S")
+_T = TypeVar("_T")
+
+
+async def write_conditionally(
+    condition: _S, refresh: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]
+) -> _T:
+    """Call ``write(condition)``. If the precondition fails, retry for as long as ``refresh`` returns a different one.
+
+    A metadata change gives an object a new revision but keeps its ETag, so the client's condition may still hold.
+    """
+    while True:
+        try:
+            return await write(condition)
+        except S3Error as error:
+            if error.code != "PreconditionFailed" or (current := await refresh()) == condition:
+                raise
+            condition = current
 
 
 async def put(
+    call: S3Call, data: bytes, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
+) -> Entry | OperationResult:
+    write = partial(_put_once, call, data, content_type, metadata)
+    return await write_conditionally(condition, partial(write_condition, call), write)
+
+
+async def _put_once(
     call: S3Call, data: bytes, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
 ) -> Entry | OperationResult:
     with translate_write_errors(call.key):
@@ -44,6 +76,20 @@ async def put(
         if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
     )  # fmt: skip
     return (await _commit_if_bucket_exists(call, changes)).results[-1]
+
+
+async def commit(
+    call: S3Call, operation: WriteOperation | ComposeOperation, condition: WriteCondition
+) -> OperationResult:
+    """Create an object from stored data."""
+    return await write_conditionally(condition, partial(write_condition, call), partial(commit_once, call, operation))
+
+
+async def commit_once(
+    call: S3Call, operation: WriteOperation | ComposeOperation, condition: WriteCondition
+) -> OperationResult:
+    fields = {**condition._asdict(), "parents": True, "public": call.writes_public or None}
+    return (await commit_operations(call, [operation.model_copy(update=fields)])).results[-1]
 
 
 async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:

@@ -94,11 +94,14 @@ class AbandonedUploadReaper:
         """Record that a client deletes an upload. That may fail, or overtake the request that starts the upload."""
         lru_put(self._discarded, name, None, _DISCARDED_UPLOADS_MAX)
 
+    def has_part_data(self, names: PartNames) -> bool:
+        data = self._reader.run_query(find_upload, names.data)
+        return data is not None and data.id not in self._condemned
+
     def require_part_data(self, names: PartNames) -> None:
         """Raise Conflict unless a part's data exists and is not being aborted. The local state must be up to date, and
         the caller must propose the part's record without yielding to another task."""
-        data = self._reader.run_query(find_upload, names.data)
-        if data is None or data.id in self._condemned:
+        if not self.has_part_data(names):
             detail = "the data of the part was discarded because its gateway stopped responding: send the part again"
             raise errors.Conflict(detail, outcome="not_applied")
 

@@ -21,13 +21,15 @@ from raftfs.common import paths
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.common.net.tokens import part_name
-from raftfs.common.protocol.upload_names import PartNames
+from raftfs.common.protocol.upload_names import PartNames, is_multipart_name
+from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import (
     has_role,
     require_role,
     require_upload_access,
     require_upload_lease_access,
 )
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.uploading.abandoned_uploads import AbandonedUploadReaper
@@ -254,7 +256,7 @@ class UploadService:
         """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
         # An earlier attempt may have gone through another leader, whose entries must be applied here first.
-        if write.key is not None or name is not None:
+        if write.key is not None or (name is not None and not self._starts_new_part(name, body)):
             await self._proposer.read_barrier_as_leader(write)
         if (replayed := self._find_idempotent_result(command, size, sha256, write)) is not None:
             return replayed
@@ -294,6 +296,13 @@ class UploadService:
             if name is None or is_permanent_error(error):
                 self.abort(upload)
             raise
+
+    def _starts_new_part(self, name: str, body: UploadBody) -> bool:
+        """Return True if the body is the first for a part of a multipart upload, as far as any committed entry shows.
+        The commit of its ``UploadBegin`` then confirms the leadership and the token."""
+        if body.start or PartNames.parse(name) is None or self._proposer.caught_up_term is None:
+            return False
+        return self._reader.run_query(find_upload, name) is None
 
     async def _hash_existing_bytes(self, existing: UploadState | None) -> hashlib._Hash:
         """Return the SHA-256 state of the upload's bytes so far. Bytes that another leader received are read back; if
@@ -429,7 +438,9 @@ class UploadService:
         )
         part = PartNames.parse(name)
         if part is not None and part.data in plan.metadata.get("part", ""):  # older gateways name the data differently
-            await self._proposer.read_barrier_as_leader(write)
+            # A deposed leader cannot commit the record, so only a rejection needs the barrier.
+            if self._proposer.caught_up_term is None or not self.reaper.has_part_data(part):
+                await self._proposer.read_barrier_as_leader(write)
             self.reaper.require_part_data(part)
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
         assert result.upload is not None, "the state machine answers this command with an upload"
@@ -508,6 +519,9 @@ class UploadService:
         self.reaper.note_deletion(name)
         async with self.take_exclusive_access(name):
             await self._proposer.read_barrier_as_leader(write)
+            if is_multipart_name(name):
+                await self._abort_multipart(name, write)
+                return
             outcome = self._reader.run_query(load_stored_result, _commit_idempotency_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
                 require_upload_access(file.path)
@@ -518,6 +532,15 @@ class UploadService:
                 found.append(part)
             aborts = (UploadAbort(one.id) for one in found or [self._get_upload(name)])
             await asyncio.gather(*(self._proposer.propose(abort, timeout_s=write.timeout_s) for abort in aborts))
+
+    async def _abort_multipart(self, name: str, write: WriteOptions) -> None:
+        """Use the idempotency key, so that UploadNotFound means that something else has ended the upload."""
+        request_hash = hash_chunk(name.encode())
+        if self._proposer.find_earlier_result(write, request_hash) is not None:
+            current_caller().record_path_for_audit(paths.ROOT)  # the upload's path is gone; nothing is revealed
+            return
+        abort = UploadAbort(self._get_upload(name).id)
+        await self._proposer.propose(abort, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
 
     async def _progress_after_barrier(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
