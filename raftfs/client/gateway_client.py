@@ -29,6 +29,7 @@ from raftfs.client.http.responses import (
     parse_entry,
     parse_error,
     parse_store_revision,
+    parse_version,
     read_response,
     read_response_as_model,
 )
@@ -45,7 +46,7 @@ from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, respon
 from raftfs.common.paths import StorePath
 from raftfs.common.protocol import key_listing
 from raftfs.common.protocol.bucket_stamp import data_format_of
-from raftfs.common.protocol.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
+from raftfs.common.protocol.headers import BUCKET_STAMP, CHECKS_ACTIONS, GRANTS_DIGEST, VERSION_ID
 from raftfs.common.protocol.key_listing import KeyListingPage
 from raftfs.common.protocol.local_reads import HEARTBEAT_TARGET, LocalResponse
 from raftfs.common.protocol.upload_names import Owner, multipart_name
@@ -62,7 +63,7 @@ from raftfs.errors import (
     Unauthorized,
     Unavailable,
 )
-from raftfs.models import Entry, EntryList, Grant, ObjectLockRequest, S3Secret, UploadList, VersionList
+from raftfs.models import Entry, EntryList, ObjectLockRequest, S3Secret, UploadList, Version, VersionList, Whoami
 from raftfs.models.transactions import ComposeRequest, CopyVersionRequest, CopyVersionResult, FilePart
 
 AclScope = Literal["all", "shares"]
@@ -96,6 +97,15 @@ class FileRemoval(NamedTuple):
     may_parent_be_empty: bool
 
 
+class KnownGrants(NamedTuple):
+    """The grants of a key at some time. ``digest``: see ``headers.GRANTS_DIGEST``; "" if the node has sent none.
+    ``writer``: a view of the key whose writes the leader rejects once it has other grants, since data format 8."""
+
+    identity: Whoami
+    digest: str
+    writer: GatewayClient
+
+
 async def _read_key_page(response: NodeResponse) -> KeyListingPage:
     try:
         return key_listing.decode_page(await read_response(response), response.headers.get("Content-Type"))
@@ -109,7 +119,7 @@ class GatewayClient(AsyncClient):
     # The parts of a multipart upload may have been recorded by an older gateway, so the server must check them.
     _slice_headers: ClassVar[Mapping[str, str]] = {}
     has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
-    last_grants: list[Grant] | None = None  # of this client's key, when the S3 gateway last fetched them
+    last_grants: KnownGrants | None = None  # of this client's key, when the S3 gateway last fetched them
     data_format = 0
     """The cluster's data format at this client's last ``read_s3_secret`` or ``stat_directory``; 0 if unknown. It is not
     the highest one seen, because the endpoints may come to lead to a restored cluster or a standby."""
@@ -206,6 +216,17 @@ class GatewayClient(AsyncClient):
         """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject this caller."""
         return (await self.auth.whoami()).name is not None
 
+    async def fetch_grants(self) -> KnownGrants:
+        """Ask the nodes for the current grants of this view's key."""
+
+        async def consume(response: NodeResponse) -> KnownGrants:
+            identity = await read_response_as_model(Whoami, response)
+            digest = response.headers.get(GRANTS_DIGEST, "")
+            writer = self.acting_as(replace(self._caller_credentials, grants_digest=digest))
+            return KnownGrants(identity, digest, writer)
+
+        return await self._transport.send(Request("GET", "/v1/whoami"), consume)
+
     async def supports_public_versions(self) -> bool:
         """Return True if the cluster's data format has public versions and the public access block."""
         if not self.has_seen_public_versions:  # the format never decreases
@@ -277,6 +298,22 @@ class GatewayClient(AsyncClient):
                 return RangeDownload(entry, download, byte_range)
             await download.aclose()
         return await self.open_range_download(path, None, revision=revision)
+
+    async def stat_version(self, path: str, version_id: str) -> Version:
+        """Return the version of a normalized path that has this ID. Nodes up to release 0.4.0 reject the request."""
+
+        async def consume(response: NodeResponse) -> Version:
+            url = response_url(response)
+            return parse_version(parse_entry(path, response.headers, url), response.headers, url)
+
+        request = Request("HEAD", encoding.file_url_path(path), query={"version_id": version_id})
+        return await self._transport.send(request, consume)
+
+    async def open_version_download(self, path: str, version_id: str, byte_range: ByteRange | None) -> RangeDownload:
+        """Like ``open_range_download``, for the version that ``stat_version`` finds."""
+        header = None if byte_range is None else byte_range.header
+        entry, download = await open_download_with_entry(self._transport, path, {"version_id": version_id}, header)
+        return RangeDownload(entry, download, byte_range)
 
     async def open_local_download(
         self, path: str, byte_range: ByteRange | None, local: LocalResponse, *, takes_sockets: bool

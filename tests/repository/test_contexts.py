@@ -18,7 +18,6 @@ STARTED_WITH_THE_SERVER = {
     "server.py: self._idle_timer",
 }
 END_WITH_THEIR_REQUEST = {
-    "authorization.py: call.confirmation",
     "body_discarder.py: self._timer",
     "client_pace.py: self._timer",
     "connection.py: self._wait_timer",

@@ -22,6 +22,7 @@ class Credentials:
     - ``anonymous_bucket``: limits a gateway to the permissions that this bucket's policy gives everyone.
     - ``is_public``: limits reads to public paths, even with a certificate or without access control.
     - ``is_probe``: a gateway only wants to know what is public, so the nodes do not log a denial.
+    - ``grants_digest``: the leader rejects a write unless the token has these grants, which a gateway has checked.
     """
 
     token: str | None = field(default=None, repr=False)
@@ -29,6 +30,7 @@ class Credentials:
     anonymous_bucket: str | None = None
     is_public: bool = False
     is_probe: bool = False
+    grants_digest: str | None = None
 
     def current(self) -> Credentials:
         """Return these credentials with the token that their file, if any, holds now. Raises ConfigError."""

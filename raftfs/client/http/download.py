@@ -293,7 +293,11 @@ async def open_download_with_entry(
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:
         url = response_url(response)
         download = _download_from_response(transport, request, response, url)
-        return responses.parse_entry(path, response.headers, url, download.pinned.size), download
+        entry = responses.parse_entry(path, response.headers, url, download.pinned.size)
+        if "version_id" in query:  # resume by revision, because the ID null can come to name other data
+            entry = responses.parse_version(entry, response.headers, url)
+            download.pinned = replace(download.pinned, query={}, revision=entry.at)
+        return entry, download
 
     return await transport.send(request, consume)
 

@@ -8,15 +8,16 @@ from contextlib import aclosing, suppress
 from multidict import CIMultiDict
 
 from raftfs.client.http import responses
-from raftfs.client.http.bucket_stamps import record_stamp
 from raftfs.client.http.download import Download, PinnedVersion
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_request import entry_headers
+from raftfs.client.http.stamps import record_stamps
 from raftfs.client.http.transport import Transport
 from raftfs.common.http import header_names
 from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.protocol.headers import BUCKET_STAMP
 from raftfs.common.protocol.local_reads import LocalResponse
+from raftfs.common.protocol.misses import with_miss
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import ChunkUnavailable, NotFound
 from raftfs.models import Entry
@@ -24,9 +25,9 @@ from raftfs.models import Entry
 
 def parse_local_entry(path: str, local: LocalResponse) -> Entry:
     """Return the entry as if a node had sent it. Raises NotFound."""
-    record_stamp({BUCKET_STAMP: local.bucket_stamp})
+    record_stamps({BUCKET_STAMP: local.bucket_stamp})
     if local.entry is None:
-        raise NotFound(f"{path} does not exist")
+        raise with_miss(NotFound(f"{path} does not exist"), local.miss)
     return responses.parse_entry(path, CIMultiDict(entry_headers(local.entry)), path, local.entry.size)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -24,11 +25,12 @@ from raftfs.common.protocol.headers import (
     OBJECT_LOCK_HEADERS,
     PUBLIC,
     VERSION_ID,
+    VERSION_SPAN,
 )
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
-from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
+from raftfs.models import Author, Entry, ObjectLock, Problem, Version, wrong_fields
 from raftfs.models.validation import error_reason
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -219,6 +221,14 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
     except (KeyError, ValueError) as error:
         problem = wrong_fields(error, Entry) if isinstance(error, ValidationError) else error
         raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
+
+
+def parse_version(entry: Entry, headers: Mapping[str, str], url: str) -> Version:
+    """Complete the entry in the response to a read by version ID. Raises BadAnswer."""
+    try:
+        return Version.model_validate({**dict(entry), **json.loads(headers[VERSION_SPAN])})
+    except (KeyError, TypeError, ValueError):
+        raise BadAnswer(f"the response from {url} has no valid {VERSION_SPAN}") from None
 
 
 def _parse_object_lock(headers: Mapping[str, str]) -> ObjectLock:

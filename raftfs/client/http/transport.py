@@ -26,12 +26,10 @@ import msgspec
 from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.body import BytesBody
-from raftfs.client.http.bucket_stamps import record_stamp
 from raftfs.client.http.channel import Channel
 from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
 from raftfs.client.http.credentials import Credentials
 from raftfs.client.http.fencing import default_lease_claim
-from raftfs.client.http.mutation_gate import wait_for_clearance
 from raftfs.client.http.pending_request import PendingRequest, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
@@ -50,6 +48,7 @@ from raftfs.client.http.routing.endpoints import (
 from raftfs.client.http.routing.stall_watch import StallWatch
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SessionKeeper
+from raftfs.client.http.stamps import record_stamps
 from raftfs.client.options import DefaultDeadline, check_duration
 from raftfs.common.http.routes import ROUTES, Delivery
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
@@ -66,6 +65,8 @@ from raftfs.common.outgoing.retry_rule import (
 )
 from raftfs.common.outgoing.sessions import CONNECT_ERRORS, NodeResponse
 from raftfs.common.outgoing.uploads import parse_upload_offset
+from raftfs.common.protocol.headers import GRANTS_DIGEST
+from raftfs.common.protocol.misses import parse_miss, with_miss
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE, FramedWrite, without_framed_headers
 from raftfs.errors import (
@@ -163,8 +164,6 @@ class Transport:
         return await Transport(self.channel, Credentials())._send(request, read_response, waiting)
 
     async def _send(self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
-        if request.mutation and request.pending is None:  # one that was sent can no longer be denied
-            await wait_for_clearance()
         credentials = self.credentials.current()
         if credentials.is_public:
             request = replace(request, query={**request.query, "public": "true"})
@@ -173,6 +172,8 @@ class Transport:
         deadline = self._start_deadline(request, loop.time())
         retries = RetryState(mutation=request.mutation, endpoints=len(failover.members.urls), rng=self.channel.rng)
         headers = self._build_headers(request)
+        if request.mutation and credentials.grants_digest is not None:
+            headers[GRANTS_DIGEST] = credentials.grants_digest
         last: AttemptFailure | None = None
         contact = self._track_first_contact(waiting or request, loop.time())
         failed_urls: set[str] = set()
@@ -571,11 +572,11 @@ class Transport:
     ) -> T:
         """Return the result of ``consume`` for a response. Raises RaftfsError if its status is unexpected."""
         first_contact.record_response(endpoint)
-        record_stamp(response.headers)
+        record_stamps(response.headers)
         if direct and response.status == _NOT_LEADER_STATUS:
             raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
         if not request.expects_status(response.status):
-            raise await _read_error_response(response, endpoint)
+            raise with_miss(await _read_error_response(response, endpoint), parse_miss(response.headers))
         return await consume(response)
 
     async def _refresh_upload_offset(

@@ -33,7 +33,8 @@ from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.paths import ROOT, normalize
-from raftfs.common.protocol.headers import BUCKET_STAMP, TRANSFERRING
+from raftfs.common.protocol.headers import GRANTS_DIGEST, TRANSFERRING
+from raftfs.common.protocol.misses import miss_of
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import DeadlineExceeded, IncompleteBody, MethodNotAllowed, RaftfsError, Unavailable
 from raftfs.limits import (
@@ -124,6 +125,8 @@ class RequestDispatcher:
                 response.headers.update(header_names.TUS_HEADERS)
             if request.route == "readyz" and self.admission is not None and self.admission.are_uploads_queued:
                 response.headers[TRANSFERRING] = "true"  # a retry would lose its place in the queue
+            if request.grants_digest:
+                response.headers[GRANTS_DIGEST] = request.grants_digest
             if request.client.folder:
                 _prefix_location_headers(request.client.folder, response)
             if request.allowed_origin:
@@ -211,7 +214,7 @@ class RequestDispatcher:
                 return Response(status=0), b""
             return response, await _read_first_piece_by_deadline(request, response, whole=not writer.can_stream)
         except RaftfsError as error:
-            response = _error_response(request, error)
+            response = error_response(request, error)
         except ConnectionError:
             raise
         except Exception:
@@ -353,13 +356,13 @@ def _prefix_location_headers(prefix: str, response: Response) -> None:
             response.headers[name] = prefix + location
 
 
-def _error_response(request: Request, error: RaftfsError) -> Response:
+def error_response(request: Request, error: RaftfsError) -> Response:
     error = redact_error(error, request.disclosure)
     headers = {"Allow": ", ".join(ROUTES[request.route].methods)} if isinstance(error, MethodNotAllowed) else None
     response = problem_response(error, write=request.write, headers=headers)
     response.closes_connection = isinstance(error, IncompleteBody)
-    if request.bucket_stamp:
-        response.headers[BUCKET_STAMP] = request.bucket_stamp
+    if (miss := miss_of(error)) is not None:
+        response.headers.update(miss.headers())
     if request.is_head and response.status >= 500:
         response.headers[header_names.DETAIL] = header_names.quote_detail(error.detail)
     return response

@@ -111,7 +111,7 @@ class FastPathCall:
             cast(FrameWriter, writer).write_entry(status, entry, body, self._memory_release())
 
     def respond_to_framed_write(self, status: int, headers: dict[str, str], body: bytes) -> None:
-        """Audit and send a successful response."""
+        """Audit and send the response to a request that ``accepts_entry`` or has a ``framed_write``."""
         writer, self._writer = self._writer, None
         if writer is None:
             return

@@ -53,6 +53,13 @@ BUCKET_STAMP: Final = "Raftfs-Bucket-Stamp"
 has accessed, the setting ``encrypted_storage``, and a digest of the default CORS origins (``protocol.bucket_stamp``).
 It validates an S3 gateway's cached copy of them. Not part of the public API."""
 
+GRANTS_DIGEST: Final = "Raftfs-Grants-Digest"
+"""Identifies a restricted token and its grants. In a response: they were current during the request. In a write: reject
+it unless they still are. Not part of the public API."""
+
+VERSION_SPAN: Final = "Raftfs-Version-Span"
+"""In the response to a read by version ID: the fields that a ``Version`` adds to an ``Entry``, as JSON."""
+
 WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
 AUTHOR: Final = "Raftfs-Author"
 

@@ -9,6 +9,7 @@ from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, get_args
 import msgspec
 
 from raftfs.common.net.file_parts import LocalPart
+from raftfs.common.protocol.misses import Miss
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry
 
 BARRIER_TARGET: Final = "/v1/local-reads/barrier"
@@ -25,14 +26,15 @@ LocalStream: TypeAlias = Callable[[bool], AsyncGenerator[bytes | LocalPart, None
 
 
 class LocalResponse(msgspec.Struct, frozen=True):
-    """The result of a local read. ``entry`` is None if the file does not exist. The requested ``length`` bytes are in
-    ``body`` or, if they are many, come from ``stream``."""
+    """The result of a local read. It has a ``miss`` instead of an ``entry`` if the file does not exist. The requested
+    ``length`` bytes are in ``body`` or, if they are many, come from ``stream``."""
 
     entry: FramedEntry | None
     bucket_stamp: str
     length: int = 0
     body: bytes = b""
     stream: LocalStream | None = None
+    miss: Miss | None = None
 
 
 class LocalRead(Protocol):

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.client.http import bucket_stamps
+from raftfs.client.http import stamps
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, decode_setting, decode_versioning
 from raftfs.common.protocol.bucket_stamp import confirms_origins, data_format_of, declares_encrypted_storage
 from raftfs.compatibility.formats import Since
@@ -95,7 +95,7 @@ class BucketSettingsCache:
         """Return the settings as of some moment during the current request. Call it after the request's own read or
         write, whose response has the stamp that makes another request unnecessary."""
         cached = self._cache.get(path)
-        if cached is not None and bucket_stamps.was_received(cached.stamp):
+        if cached is not None and stamps.was_received(cached.stamp):
             return cached
         return await self.read_current(path)
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
 from functools import cached_property, lru_cache
@@ -15,6 +14,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.common import paths, permissions
 from raftfs.common.http import Response
 from raftfs.common.http.proxies import is_forwarded_from_https
+from raftfs.common.protocol.misses import Miss
 from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidPath, RaftfsError
@@ -29,7 +29,7 @@ from raftfs.interfaces.s3.protocol.errors import S3Error, directory_lock_error, 
 from raftfs.interfaces.s3.protocol.lifecycle import DAY_S
 from raftfs.interfaces.s3.protocol.request import S3Request, is_bucket_name
 from raftfs.limits import COMPONENT_BYTES_MAX
-from raftfs.models import Entry, Grant, ObjectLockRequest
+from raftfs.models import Entry, Grant, ObjectLockRequest, Whoami
 
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
@@ -80,7 +80,8 @@ class S3Call:
         self.grants: list[Grant] | None = None
         """Those of a restricted key, which may be outdated: only ``current_grants`` may decide what is revealed."""
         self.is_authorized = False  # whether the gateway has found the operation's actions among them
-        self.confirmation: asyncio.Task[list[Grant]] | None = None  # checks the current grants; see ``authorization``
+        self.confirm_grants: Callable[[], Awaitable[list[Grant]]] | None = None  # set while ``grants`` are only assumed
+        self.key_store = store  # ``store`` may be replaced by another view
 
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"
@@ -108,24 +109,28 @@ class S3Call:
     async def fetch_grants(self) -> list[Grant]:
         """Return the key's current grants. This counts as a use of the key and against its rate limit, and fails if the
         key is revoked."""
-        store = self.store
+        store = self.key_store
         try:
-            identity = await store.auth.whoami()
+            known = await store.fetch_grants()
         except RaftfsError:
             store.last_grants = None
             raise
-        store.last_grants = identity.grants
+        store.last_grants = known
+        self.record_owner(known.identity)
+        return known.identity.grants
+
+    def record_owner(self, identity: Whoami) -> None:
+        """Name both the key and its owner in audit records, as the nodes do."""
         owner = identity.person or identity.name
-        if owner and owner != self._signer.access_key:  # the nodes' audit records also name both
+        if owner and owner != self._signer.access_key:
             self.request.client.name = owner
             self.request.client.token = self._signer.access_key
-        return identity.grants
 
     async def current_grants(self) -> list[Grant] | None:
         """Return a restricted key's grants as of this request, and None for any other key. Raises the operation's
         denial."""
-        if self.confirmation is not None:
-            return await asyncio.shield(self.confirmation)
+        if self.confirm_grants is not None:
+            return await self.confirm_grants()
         return self.grants
 
     def reject_unsupported_headers(self) -> None:
@@ -201,9 +206,14 @@ class S3Call:
         # Parse in a thread, because a large document would block all other requests.
         return await to_thread(xml.parse, await content.read(), root, SCHEMAS[root])
 
-    async def not_found_error(self, code: str = "NoSuchKey", bucket: str | None = None) -> S3Error:
-        """Return NoSuchBucket if ``bucket`` (default: the request's) does not exist, otherwise the error ``code``."""
+    async def not_found_error(
+        self, code: str = "NoSuchKey", bucket: str | None = None, miss: Miss | None = None
+    ) -> S3Error:
+        """Return NoSuchBucket if ``bucket`` (default: the request's) does not exist, otherwise the error ``code``.
+        Without the ``miss`` of a read in that bucket, this takes a request."""
         bucket = self.bucket if bucket is None else bucket
+        if miss is not None:
+            return S3Error(code, Key=self.key) if miss.bucket_stamp else S3Error("NoSuchBucket", BucketName=bucket)
         if self._has_no_grant_in(bucket_path(bucket)):  # the node would log the lookup as another denial
             return S3Error(code, Key=self.key)
         try:
@@ -227,9 +237,9 @@ class S3Call:
             return False
         return not any(permissions.reaches(grant, path) for grant in self.grants)
 
-    async def require_bucket(self) -> None:
+    async def require_bucket(self, miss: Miss | None = None) -> None:
         """Raise NoSuchBucket if the bucket does not exist."""
-        if (found := await self.not_found_error()).code == "NoSuchBucket":
+        if (found := await self.not_found_error(miss=miss)).code == "NoSuchBucket":
             raise found
 
     async def require_object_lock(self) -> None:

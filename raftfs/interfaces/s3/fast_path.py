@@ -1,7 +1,7 @@
 """The S3 gateway's fast path for HeadObject, and for GetObject of an object or range that fits into a frame.
 
 See ``raftfs.common.http.fast_path``. Only correctly signed requests are accepted. Signatures, conditions and headers
-are handled by the slow path's own functions, and the slow path takes over unless the response is a success.
+are handled by the slow path's own functions, and the slow path takes over unless the result is a hit or a miss.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from raftfs.common.http.http11 import encode_response_head
 from raftfs.common.http.slow_call_timer import SlowCallTimer
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.common.protocol.local_reads import LocalResponse
+from raftfs.common.protocol.misses import Miss, parse_miss
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.interfaces.s3.admin.routes import has_admin_path
 from raftfs.interfaces.s3.auth import signature_v4
@@ -36,9 +37,11 @@ from raftfs.interfaces.s3.call import S3GatewaySettings, bucket_path, object_pat
 from raftfs.interfaces.s3.conditions import evaluate_read_conditions
 from raftfs.interfaces.s3.local_reads import LocalReads
 from raftfs.interfaces.s3.operations import routing
+from raftfs.interfaces.s3.operations.object_versions import error_for_miss
 from raftfs.interfaces.s3.operations.objects import apply_range_to_response, object_headers, parse_range
 from raftfs.interfaces.s3.operations.table import BY_NAME, S3Operation
 from raftfs.interfaces.s3.protocol import minio_metadata
+from raftfs.interfaces.s3.protocol.error_response import error_response
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import SESSION_TOKEN, TAGGING_DIRECTIVE, S3Request, new_request_id
 
@@ -210,7 +213,9 @@ class _PendingGet:
                 self._finish(None)
             return
         self.continuation.read = local
-        if local.entry is None or local.stream is not None:
+        if local.miss is not None:
+            self._finish(self._build_miss_response(local.miss))
+        elif local.entry is None or local.stream is not None:
             self._finish(None)
         else:
             self._finish(self._build_response(local.entry, local.body))
@@ -226,8 +231,11 @@ class _PendingGet:
             elif self._try_read_locally():  # too long for a frame, and therefore worth a barrier of its own
                 return
         response = None
-        if not isinstance(result, Exception) and result.entry is not None and self._is_key_valid():
-            response = self._build_response(result.entry, result.body)
+        if not isinstance(result, Exception) and self._is_key_valid():
+            if result.entry is not None:
+                response = self._build_response(result.entry, result.body)
+            elif (miss := parse_miss(dict(result.headers))) is not None:
+                response = self._build_miss_response(miss)
         self._finish(response)
 
     def _finish(self, response: tuple[int, bytes] | None) -> None:
@@ -242,6 +250,17 @@ class _PendingGet:
         if (read := self.secret_read) is None:
             return True
         return not read.cancelled() and read.exception() is None and read.result() == self._secret
+
+    def _build_miss_response(self, miss: Miss) -> tuple[int, bytes] | None:
+        if miss.marker_id is None:  # the node may not have checked the action ``get``
+            return None
+        raw = self._call.request
+        request_id = new_request_id()
+        response = error_response(raw, error_for_miss(self._request, self._request.bucket, miss), request_id)
+        response.headers["x-amz-request-id"] = request_id
+        assert isinstance(response.body, bytes)
+        head = encode_response_head(response, length=len(response.body), is_head=raw.is_head)
+        return response.status, head + response.body
 
     def _build_response(self, entry: FramedEntry, body: bytes) -> tuple[int, bytes] | None:
         """Return the status and the serialized S3 response, or None if the slow path must build it."""

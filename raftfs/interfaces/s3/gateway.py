@@ -11,13 +11,12 @@ from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.client.http.bucket_stamps import collecting_stamps
 from raftfs.client.http.pending_request import StartedRead
+from raftfs.client.http.stamps import collecting_stamps
 from raftfs.common import http
 from raftfs.common.contexts import fresh_context
 from raftfs.common.http import HttpMetrics, Response
 from raftfs.common.http.fast_path import Continuation, FastPathCall
-from raftfs.common.http.header_names import quote_detail
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3 import anonymous_writes, audit, cors
 from raftfs.interfaces.s3.admin.routes import AdminApi
@@ -33,7 +32,7 @@ from raftfs.interfaces.s3.notify.position import DeliveryPositionFile
 from raftfs.interfaces.s3.operations import authorization, buckets, policies, post_forms, sts
 from raftfs.interfaces.s3.operations.routing import find_operation
 from raftfs.interfaces.s3.operations.settings import encryption
-from raftfs.interfaces.s3.protocol import xml
+from raftfs.interfaces.s3.protocol.error_response import error_response
 from raftfs.interfaces.s3.protocol.errors import S3Error, node_error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import PAYLOAD_HASH, S3Request, is_bucket_name, new_request_id
 from raftfs.models import KeyRestriction
@@ -99,7 +98,7 @@ class S3Gateway:
                 failure = node_error("ExpiredToken") if failure.is_from_node else S3Error("ExpiredToken")
             if request is not None:
                 request.reported_errors.append(failure)
-            response = _error_response(raw, failure, id)
+            response = error_response(raw, failure, id)
         if request is not None and request.reported_errors:
             audit.log_denials(raw, request, self._keys)
         await _handle_unread_body(raw, response)
@@ -119,7 +118,7 @@ class S3Gateway:
             failure = _as_s3_error(raw, error)
             request.reported_errors.append(failure)
             audit.log_denials(raw, request, self._keys)
-            response = _error_response(raw, failure, id)
+            response = error_response(raw, failure, id)
         await _handle_unread_body(raw, response)
         response.headers["x-amz-request-id"] = id
         return response
@@ -195,7 +194,7 @@ class S3Gateway:
         call = self._build_request_context(request, ANONYMOUS_SIGNER, request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD)
         call.reject_unsupported_headers()
         if not is_read:
-            call.store = self._keys.anonymous_writer(request.bucket)
+            call.store = call.key_store = self._keys.anonymous_writer(request.bucket)
             await authorization.authorize(call, operation, "policy")
         if operation.name == "GetBucketLocation" and await policies.reveals_location(self._keys.gateway_store, call):
             return buckets.location_response(self._settings.region)
@@ -314,15 +313,3 @@ def _as_s3_error(request: http.Request, error: Exception) -> S3Error:
         return to_s3_error(error)
     log.error("internal error while handling %s", request.method, exc_info=error)
     return S3Error("InternalError")
-
-
-def _error_response(request: http.Request, error: S3Error, id: str) -> Response:
-    if error.status == 304:
-        return Response(status=304)
-    context = {"Resource": request.target.partition("?")[0], "RequestId": id}
-    content = {"Code": error.code, "Message": error.message, **error.fields, **context}
-    body = b"" if request.is_head else xml.render_document("Error", content, namespace=None)
-    headers = error.headers | ({"Retry-After": "1"} if error.status == 503 else {})
-    if request.is_head and error.status >= 500:
-        headers["x-amz-error-message"] = quote_detail(error.message)
-    return Response(body, status=error.status, headers=headers, content_type="application/xml")

@@ -15,12 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
 from raftfs.common.http.conditions import parse_range
+from raftfs.common.http.dispatcher import error_response
 from raftfs.common.http.fast_path import FastPathCall, return_or_raise
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.response import Response
-from raftfs.common.protocol.headers import ANCESTORS_REVISION, LOOKUP
+from raftfs.common.protocol.headers import ANCESTORS_REVISION, GRANTS_DIGEST, LOOKUP
+from raftfs.common.protocol.misses import with_miss
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import NotFound, RaftfsError
+from raftfs.errors import IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.server.api.files.mount_lookup import mount_lookup_response
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
@@ -108,6 +110,8 @@ class FastPathReads:
                 try:
                     if (info := infos.get(key)) is None:
                         info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
+                    if not info.stale:
+                        call.request.grants_digest = caller.grants_digest()
                     is_lookup = revision is None and LOOKUP in call.request.headers
                     if call.request.is_head and is_lookup:
                         self._respond_to_mount_lookup(call, info)
@@ -118,9 +122,10 @@ class FastPathReads:
                         ancestors = reader.run_query(ancestors_revision, call.request.path) if is_lookup else None
                         if read := _start_get(call, opened, ancestors):
                             chunk_reads.append(read)
+                except (NotFound, NotADirectory, IsADirectory) as error:
+                    miss = files.describe_miss(call.request.path) if revision is None else None
+                    _send_miss(call, with_miss(error, miss))
                 except Exception as error:
-                    if isinstance(error, NotFound):
-                        call.request.bucket_stamp = self._service.bucket_cache.state_of(call.request.path).stamp
                     call.fall_back_to_slow_path(partial(return_or_raise, error))
         return chunk_reads
 
@@ -194,7 +199,19 @@ def _wants_entry(request: Request, info: ReadInfo) -> bool:
 
 def _send(call: FastPathCall, response: Response, body: bytes) -> None:
     response.body = body
+    if call.request.grants_digest:
+        response.headers[GRANTS_DIGEST] = call.request.grants_digest
     call.respond(response, encode_response(response))
+
+
+def _send_miss(call: FastPathCall, error: RaftfsError) -> None:
+    if not call.request.accepts_entry:  # the slow path frames it for the kind of connection
+        call.fall_back_to_slow_path(partial(return_or_raise, error))
+        return
+    response = error_response(call.request, error)
+    assert isinstance(response.body, bytes)
+    headers = {str(name): value for name, value in response.headers.items()}
+    call.respond_to_framed_write(response.status, headers, response.body)
 
 
 def _continue_on_slow_path(call: FastPathCall, opened: OpenFile) -> None:

@@ -22,6 +22,7 @@ from raftfs.server.local_replica.chunks import LocalChunks
 from raftfs.server.local_replica.state import LocalState
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, process_name
+from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import PieceRange
 from raftfs.server.service.files.reads import find_piece_ranges, framed_entry
 from raftfs.server.state.commands import FileVersion, Stat
@@ -179,7 +180,7 @@ class _Batch:
         bucket = self._state.buckets.state_of(read.path)
         found = self._reader.stat(read.path) if read.is_head else self._reader.open(read.path)
         if found is None:
-            return LocalResponse(None, bucket.stamp)
+            return LocalResponse(None, bucket.stamp, miss=describe_missing_file(self._reader, bucket, read.path))
         stat = bucket.with_version_id(found if isinstance(found, Stat) else found.stat)
         if stat.is_directory or self._state.has_object_lock(stat):
             return "unsupported"

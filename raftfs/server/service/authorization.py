@@ -368,6 +368,7 @@ class AccessControl:
         await self._consensus.barrier(timeout_s=timeout_s)
         await self.require_root_still_public()
         self.require_valid_credentials(self._reader)
+        current_caller().confirm()
 
     async def require_root_still_public(self) -> None:
         """Raise Unauthorized if the caller lists the root through a public share that a bucket now suspends."""
@@ -458,6 +459,8 @@ class AccessControl:
         if caller.is_trusted:
             return command
         self._refresh_grants(caller)
+        if caller.assumed_digest is not None and caller.assumed_digest != caller.grants_digest():
+            raise Forbidden("the key's permissions changed during the request: try again", outcome="not_applied")
         command = without_ignored_acls(command, caller, self._reader)
         CommandAuthorizer(caller, self._reader, self._consensus.clocks.time_ms).authorize(command)
         return command
@@ -487,6 +490,7 @@ class AccessControl:
         if current.grants != record.grants:
             caller.record = current
             caller.grants = current.grants
+            caller.is_confirmed = False
 
     def lease_time_ms(self) -> int:
         """Return the time for lease expiry: the later of the time in the replicated state and the cluster time."""

@@ -16,6 +16,7 @@ from raftfs.server.service import public_shares
 from raftfs.server.service.required_actions import Need
 from raftfs.server.state import commands
 from raftfs.server.state.access import anonymous_writers
+from raftfs.server.state.access.tokens import digest_grants
 from raftfs.server.state.commands import Grant, Share, Token
 
 
@@ -37,6 +38,19 @@ class Caller(msgspec.Struct):
     # for an anonymous writer, the bucket policy that decides its permissions; its ``grants`` are only an upper bound
     write_policy: Share | None = None
     is_trusted: bool = False  # only NODE and TRUSTED_CLIENT, to which no check, limit or audit applies
+    is_confirmed: bool = False  # ``record`` was found valid and unchanged after a read barrier, or in the log
+    assumed_digest: str | None = None  # its commands are rejected unless this is its ``grants_digest``
+
+    def grants_digest(self) -> str:
+        """Return the value of ``headers.GRANTS_DIGEST``, or "" for a caller with fixed roles."""
+        token = self.record
+        if token is None or not (token.has_changing_grants or any(map(permissions.is_restricted, token.grants))):
+            return ""
+        return f"{token.id}.{digest_grants(token.grants).hex()}"
+
+    def confirm(self) -> None:
+        if self.record is not None:  # the trusted callers are shared by all requests
+            self.is_confirmed = True
 
     def record_path_for_audit(self, path: str) -> None:
         if not self.is_trusted and len(self.touched) < limits.AUDIT_PATHS_MAX:

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from raftfs.common.revisions import StoreRevision
 from raftfs.models import Consistency
-from raftfs.server.state import ObjectLock
+from raftfs.server.state import ObjectLock, PastVersion
 
 Ack = Literal["quorum", "all"]
 
@@ -33,6 +33,7 @@ class ReadInfo(Struct, frozen=True):
     age_ms: int | None  # if stale: time since the local state was last up to date; None if unknown
     object_lock: ObjectLock | None = None  # of the version that was read, if the caller may see it
     bucket_stamp: str = ""  # see ``protocol.headers.BUCKET_STAMP``
+    version: PastVersion | None = None  # if the read named a version ID
 
 
 class WriteOptions(Struct, frozen=True):

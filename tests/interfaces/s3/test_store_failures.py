@@ -22,7 +22,7 @@ def test_failed_abort_of_a_multipart_upload_is_reported(s3: Any, bucket: str, en
 
 def test_bucket_that_cannot_be_looked_up_does_not_count_as_existing(endpoint: Endpoint) -> None:
     with failing_gateway(endpoint, "HEAD /v1/files/missing-bucket") as other, pytest.raises(ClientError) as caught:
-        other.get_object(Bucket="missing-bucket", Key="k")
+        other.list_objects_v2(Bucket="missing-bucket", MaxKeys=0)
     assert caught.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
 
 

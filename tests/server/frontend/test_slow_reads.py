@@ -19,7 +19,8 @@ from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 from tests.support.three_services import until
 
-TARGETS = ["/v1/dirs/", "/v1/history/?removed"]  # over a multiplexed connection, and over HTTP
+# Both need the listing thread. The first travels over a multiplexed connection, and the second over HTTP.
+TARGETS = ["/v1/dirs/?glob=x", "/v1/export"]
 
 
 @pytest.fixture(autouse=True)
@@ -65,7 +66,7 @@ async def linked(cluster: InProcessCluster, url: str, http: aiohttp.ClientSessio
 async def test_frontend_waits_for_a_slow_node(
     cluster: InProcessCluster, linked: str, http: aiohttp.ClientSession
 ) -> None:
-    before = completed_requests(cluster, "dirs") + completed_requests(cluster, "history")
+    before = completed_requests(cluster, "dirs") + completed_requests(cluster, "export")
     async with block_list_threads(cluster) as release:
         reads = asyncio.gather(*(http.get(linked + target) for target in TARGETS))
         await until(
@@ -73,7 +74,7 @@ async def test_frontend_waits_for_a_slow_node(
         )  # longer than one attempt without probes
         release()
         assert [response.status for response in await reads] == [200, 200]
-    assert completed_requests(cluster, "dirs") + completed_requests(cluster, "history") == before + 2
+    assert completed_requests(cluster, "dirs") + completed_requests(cluster, "export") == before + 2
 
 
 @pytest.mark.parametrize("kind", [AsyncClient, GatewayClient])
@@ -82,11 +83,25 @@ async def test_client_waits_for_a_slow_node(cluster: InProcessCluster, kind: typ
         for _ in range(5):
             await client.list_page("/")
         async with block_list_threads(cluster) as release:
-            read = asyncio.create_task(client.list_page("/"))
+            read = asyncio.create_task(client.list_page("/", glob="x"))
             await until(lambda: completed_requests(cluster, "readyz") >= 6 or read.done())
             release()
             await read
     assert completed_requests(cluster, "dirs") == 6
+
+
+async def test_only_a_long_listing_waits_for_the_thread(cluster: InProcessCluster) -> None:
+    async with GatewayClient(cluster.urls, direct=False) as client:
+        await client.mkdir("/long")
+        await asyncio.gather(*(client.write(f"/long/{number}", b"") for number in range(150)))
+        async with block_list_threads(cluster) as release:
+            long = asyncio.create_task(client.list_keys_page("/long"))
+            await until(lambda: in_flight(cluster) > 0 or long.done())
+            assert len((await client.list_page("/")).entries) == 1
+            assert len((await client.list_keys_page("/long", limit=10)).entries) == 10
+            assert not long.done()
+            release()
+            assert len((await long).entries) == 150
 
 
 async def test_read_does_not_wait_for_a_node_without_a_quorum(
@@ -139,7 +154,7 @@ async def test_half_closed_client_receives_a_slow_response(cluster: InProcessClu
     server = URL(cluster.urls[0])
     async with block_list_threads(cluster) as release:
         reader, writer = await asyncio.open_connection(server.host, server.port)
-        writer.write(f"GET /v1/dirs/ HTTP/1.1\r\nHost: localhost\r\n{header}\r\n\r\n".encode())
+        writer.write(f"GET {TARGETS[0]} HTTP/1.1\r\nHost: localhost\r\n{header}\r\n\r\n".encode())
         writer.write_eof()
         response = await reader.readexactly(3)
         release()

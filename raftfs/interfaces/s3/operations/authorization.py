@@ -4,19 +4,20 @@ The nodes enforce the actions that protect data. They cannot tell which S3 opera
 operations need lookups that their own action does not allow. So the gateway makes S3's finer distinctions here, and
 then lends the operation its own token for those lookups (``S3Call.for_lookups``). Changes always use the key's token.
 
-Fetching a key's grants takes a round trip to the other members. If the grants of its last request allow the operation,
-that round trip overlaps with the operation's lookups. Nothing is changed or revealed until it has confirmed them.
+If the grants of a key's last request allow the operation, it runs without fetching them again. Its writes are then
+conditional on their digest, and nothing is revealed until a node has confirmed them.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final, NamedTuple
 
 from raftfs import errors
-from raftfs.client.http.mutation_gate import holding_mutations
+from raftfs.client.gateway_client import KnownGrants
+from raftfs.client.http import stamps
 from raftfs.client.http.pending_request import PendingRequest
 from raftfs.common import paths, permissions
 from raftfs.common.buckets import NULL_ID
@@ -46,8 +47,9 @@ class _Denial(S3Error):
 async def run_authorized(call: S3Call, operation: S3Operation, restriction: KeyRestriction | None) -> Response:
     """Run an operation if the key has its actions, or else if it is a read of something public."""
     try:
-        if _was_allowed(call, operation, restriction):
-            return await _run_before_confirmation(call, operation)
+        known = call.store.last_grants
+        if known is not None and _needs_check(operation, restriction) and _may_assume(call, operation, known):
+            return await _run_with_known_grants(call, operation, known)
         await authorize(call, operation, restriction)
     except _Denial as denial:
         if operation.unsigned != "public":
@@ -74,38 +76,65 @@ async def _check_current_grants(call: S3Call, operation: S3Operation) -> list[Gr
         if not _is_met(need, grants):
             raise _denial(need)
     call.is_authorized = True
+    call.confirm_grants = None
     return grants
 
 
-def _was_allowed(call: S3Call, operation: S3Operation, restriction: KeyRestriction | None) -> bool:
-    """Return True if the grants that the key had at an earlier request allow the operation."""
-    grants = call.store.last_grants
-    if grants is None or operation.check == "first" or not _needs_check(operation, restriction):
+def _may_assume(call: S3Call, operation: S3Operation, known: KnownGrants) -> bool:
+    """Return True if the operation can start with the grants that the key had at an earlier request."""
+    if operation.check == "first":
+        return False
+    if operation.check == "digest" and not (known.digest and call.has_key_commands):  # an older leader would ignore it
         return False
     try:
-        return all(_is_met(need, grants) for need in _needs(call, operation))
+        return operation.on == "items" or all(_is_met(need, known.identity.grants) for need in _needs(call, operation))
     except S3Error:  # the request is malformed, but a revoked key is told only that it is revoked
         return False
 
 
-async def _run_before_confirmation(call: S3Call, operation: S3Operation) -> Response:
-    """Run an operation while the key's grants are fetched. Their denial takes precedence over any other outcome."""
-    call.grants = call.store.last_grants
-    call.is_authorized = True  # provisionally: every path below confirms it before the client learns anything
+async def _run_with_known_grants(call: S3Call, operation: S3Operation, known: KnownGrants) -> Response:
+    call.record_owner(known.identity)
+    call.grants = known.identity.grants
+    # Provisionally: every path below confirms it before the client learns anything.
+    call.is_authorized = operation.on != "items"
     if operation.check == "nodes":
         return await _run_unconfirmed(call, operation)
-    confirmation = call.confirmation = asyncio.create_task(_check_current_grants(call, operation))
+    call.confirm_grants = partial(_confirm, call, operation, known)
     try:
-        with holding_mutations(confirmation):
-            response = await operation.handler(call)
-    except Exception:
-        await confirmation  # even an error such as NoSuchKey reveals what a demoted key may no longer know
-        raise
-    else:
-        await confirmation
-        return response
+        return await _run_and_confirm(call, operation, known)
     finally:
-        confirmation.cancel()
+        call.confirm_grants = None  # the cycle would keep the request in memory until a collection
+
+
+async def _confirm(call: S3Call, operation: S3Operation, known: KnownGrants) -> list[Grant]:
+    if stamps.was_received(known.digest):
+        return known.identity.grants
+    return await _check_current_grants(call, operation)
+
+
+async def _run_and_confirm(call: S3Call, operation: S3Operation, known: KnownGrants) -> Response:
+    is_write = call.request.method not in ("GET", "HEAD")
+    if is_write:
+        call.store = known.writer
+    try:
+        response = await operation.handler(call)
+    except _Denial:
+        raise
+    except (S3Error, errors.RaftfsError) as error:
+        failure = error if isinstance(error, S3Error) else to_s3_error(error)
+        if failure.status == errors.Unavailable.status or (is_write and failure.code == "InternalError"):
+            raise  # a denial must not hide that a write may have been applied
+        if not (is_write and failure.code == "AccessDenied"):
+            await call.current_grants()  # even an error such as NoSuchKey reveals what a demoted key may no longer know
+            raise
+        await _check_current_grants(call, operation)
+        current = call.key_store.last_grants
+        if current is not None and current.digest == known.digest:
+            raise
+        call.store = call.key_store  # the leader has rejected the digest, but the new grants allow the write too
+        return await operation.handler(call)
+    await call.current_grants()
+    return response
 
 
 async def _run_unconfirmed(call: S3Call, operation: S3Operation) -> Response:
@@ -124,7 +153,6 @@ async def _run_unconfirmed(call: S3Call, operation: S3Operation) -> Response:
 async def _read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) -> Response:
     """Handle a read that the key's own actions do not allow, as if it were unsigned. Raise ``denial`` if that fails."""
     call.is_authorized = False  # earlier grants may have allowed it
-    call.confirmation = None
     pending = call.request.pending_read
     call.request.pending_read = None  # it was sent with the key's token
     if isinstance(pending, PendingRequest) and pending.was_forbidden:  # the fast path has asked a node

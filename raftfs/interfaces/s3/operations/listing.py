@@ -12,6 +12,7 @@ from raftfs import errors, limits
 from raftfs.common import permissions
 from raftfs.common.http import Response
 from raftfs.common.protocol.key_listing import KeyListingEntry
+from raftfs.common.protocol.misses import miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.interfaces.s3.protocol import attributes, minio_metadata
@@ -57,8 +58,8 @@ class _KeyPager:
             page = await self._call.store.list_keys_page(
                 self._path, limit=limit, recursive=self._recursive, prefix=self._name_prefix, after=start
             )
-        except (errors.NotFound, errors.NotADirectory):
-            await self._call.require_bucket()
+        except (errors.NotFound, errors.NotADirectory) as error:
+            await self._call.require_bucket(miss_of(error))
             return [], None
         except RaftfsError as error:
             raise to_s3_error(error) from None

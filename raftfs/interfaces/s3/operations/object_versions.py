@@ -15,6 +15,7 @@ from raftfs.common.bucket_versions import VersionSelector
 from raftfs.common.buckets import NULL_ID
 from raftfs.common.http.conditions import ByteRange, if_range_matches
 from raftfs.common.protocol.local_reads import LocalResponse
+from raftfs.common.protocol.misses import Miss, miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call
@@ -27,6 +28,7 @@ from raftfs.interfaces.s3.operations.key_history import (
 from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
+from raftfs.interfaces.s3.protocol.request import S3Request
 from raftfs.limits import VERSION_ID_CHARACTERS_MAX
 from raftfs.models import Entry, Version
 
@@ -67,21 +69,56 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     bucket = path.split("/")[1]
     if version is None:
         return await _stat_current_version(call, path, bucket)
+    if _is_read_by_id(call, version):
+        async with _translating_version_errors(call, version):
+            return await call.store.stat_version(path, version)
     settings = await call.bucket_settings_for(path)
     if version == NULL_ID and not settings.is_versioned:
         return await _stat_current_version(call, path, bucket)
     found = await find_version(call, path, version, settings)
     if found is None:
-        reject_if_malformed(version)
-        unknown = await call.not_found_error("NoSuchVersion", bucket)
-        unknown.fields["VersionId"] = version
-        raise unknown
+        raise await _missing_version_error(call, bucket, version, None)
     if found.entry is None:
-        rejection = S3Error("MethodNotAllowed", Method=call.request.method, ResourceType="DeleteMarker")
-        date = formatdate(found.removed_ms // 1000, usegmt=True)
-        rejection.headers = {**delete_marker_headers(found.id), "Allow": "DELETE", "Last-Modified": date}
-        raise rejection
+        raise _delete_marker_error(call, found.id, found.removed_ms)
     return found.entry
+
+
+def _is_read_by_id(call: S3Call, version: str) -> bool:
+    """Return True if the read itself can name the version. The lookups of other operations may lack ``get``, and a
+    share has no versions."""
+    is_read = call.request.operation in ("GetObject", "HeadObject")
+    return is_read and call.has_key_commands and call.store is not call.anonymous_store and can_exist(version)
+
+
+@asynccontextmanager
+async def _translating_version_errors(call: S3Call, version: str) -> AsyncIterator[None]:
+    try:
+        yield
+    except errors.NotFound as error:
+        miss = miss_of(error)
+        if miss is not None and miss.marker_id:
+            raise _delete_marker_error(call, miss.marker_id, miss.marker_ms) from None
+        if version == NULL_ID and not (await call.bucket_settings_for(call.path)).is_versioned:
+            raise await _missing_key_error(call, call.path, call.bucket, miss) from None
+        raise await _missing_version_error(call, call.bucket, version, miss) from None
+    except errors.RangeNotSatisfiable as error:
+        raise invalid_range_error(error.size or 0, call.request.header("Range")) from None
+    except RaftfsError as error:
+        raise to_s3_error(error) from None
+
+
+async def _missing_version_error(call: S3Call, bucket: str, version: str, miss: Miss | None) -> S3Error:
+    reject_if_malformed(version)
+    error = await call.not_found_error("NoSuchVersion", bucket, miss)
+    error.fields["VersionId"] = version
+    return error
+
+
+def _delete_marker_error(call: S3Call, marker_id: str, removed_ms: int) -> S3Error:
+    error = S3Error("MethodNotAllowed", Method=call.request.method, ResourceType="DeleteMarker")
+    date = formatdate(removed_ms // 1000, usegmt=True)
+    error.headers = {**delete_marker_headers(marker_id), "Allow": "DELETE", "Last-Modified": date}
+    return error
 
 
 async def _stat_current_version(call: S3Call, path: str, bucket: str) -> Entry:
@@ -89,7 +126,7 @@ async def _stat_current_version(call: S3Call, path: str, bucket: str) -> Entry:
     async with _translating_lookup_errors(call, path, bucket):
         entry = await (call.store.stat(path) if pending is None else call.store.await_pending_stat(path, pending))
     if entry.type == "directory":
-        raise await call.not_found_error(bucket=bucket)
+        raise S3Error("NoSuchKey", Key=call.key)
     return entry
 
 
@@ -106,18 +143,33 @@ async def locate_current_version(call: S3Call, path: str, bucket: str) -> Locate
 async def _translating_lookup_errors(call: S3Call, path: str, bucket: str) -> AsyncIterator[None]:
     try:
         yield
-    except (errors.NotFound, errors.NotADirectory):
-        raise await _missing_key_error(call, path, bucket) from None
+    except (errors.NotFound, errors.NotADirectory) as error:
+        raise await _missing_key_error(call, path, bucket, miss_of(error)) from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
 
 
-async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
+def error_for_miss(request: S3Request, bucket: str, miss: Miss) -> S3Error:
     """Return the error for a missing object, with headers that say whether a delete marker is the cause."""
-    # A response to HEAD has no error code, so it is not worth a request to find out whether the bucket exists.
-    error = S3Error("NoSuchKey") if call.request.method == "HEAD" else await call.not_found_error(bucket=bucket)
+    assert miss.marker_id is not None, "the node has looked for a marker"
+    if not miss.bucket_stamp:
+        return S3Error("NoSuchBucket", BucketName=bucket)
+    error = S3Error("NoSuchKey", Key=request.key)
+    error.headers = delete_marker_headers(miss.marker_id) if miss.marker_id else {"x-amz-delete-marker": "false"}
+    return error
+
+
+async def _missing_key_error(call: S3Call, path: str, bucket: str, miss: Miss | None) -> S3Error:
+    """Like ``error_for_miss``, with further requests for whatever the node has not described."""
     # A caller whose lookups use the gateway's token may lack the permission to read the object.
-    if error.code != "NoSuchKey" or call.store in (call.anonymous_store, call.gateway_store):
+    shows_marker = call.store not in (call.anonymous_store, call.gateway_store)
+    if shows_marker and miss is not None and miss.marker_id is not None:
+        return error_for_miss(call.request, bucket, miss)
+    if call.request.method == "HEAD":  # its response has no error code, so the bucket is not worth a request
+        error = S3Error("NoSuchKey")
+    else:
+        error = await call.not_found_error(bucket=bucket, miss=miss)
+    if error.code != "NoSuchKey" or not shows_marker:
         return error
     error.headers = {"x-amz-delete-marker": "false"}
     settings = await call.bucket_settings_for(path)
@@ -142,8 +194,12 @@ async def start_version_download(
     def is_unchanged(entry: Entry) -> bool:
         return if_range_matches(call.request.headers, attributes.stored_checksums(entry).etag)
 
+    version_id = call.request.query.get("versionId")
+    if version_id is not None and not if_range and _is_read_by_id(call, version_id):
+        async with _translating_version_errors(call, version_id):
+            return await call.store.open_version_download(call.path, version_id, byte_range)
     version = None
-    if "versionId" in call.request.query and isinstance(found := await stat_version(call), Version):
+    if version_id is not None and isinstance(found := await stat_version(call), Version):
         version = found
     pending = call.request.pending_read
     try:
@@ -157,8 +213,8 @@ async def start_version_download(
             revision=None if version is None else version.at,
             pending=pending,
         )
-    except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
-        raise await _missing_key_error(call, call.path, call.bucket) from None
+    except (errors.NotFound, errors.NotADirectory, errors.IsADirectory) as error:
+        raise await _missing_key_error(call, call.path, call.bucket, miss_of(error)) from None
     except errors.RangeNotSatisfiable as error:
         raise invalid_range_error(error.size or 0, call.request.header("Range")) from None
     except RaftfsError as error:

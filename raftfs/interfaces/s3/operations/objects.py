@@ -14,6 +14,7 @@ from raftfs.common.http import Response
 from raftfs.common.http.conditions import ByteRange, has_conditions, if_range_matches, parse_byte_range_leniently
 from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
+from raftfs.common.protocol.misses import miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
@@ -240,12 +241,12 @@ async def stat_object(
         raise S3Error("NoSuchVersion", Key=key)
     try:
         found = await _find_directory_key(call, path)
-    except (errors.NotFound, errors.NotADirectory):
-        found = None
+    except (errors.NotFound, errors.NotADirectory) as error:
+        raise await call.not_found_error(bucket=bucket, miss=miss_of(error)) from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
     if found is None or found.path != path or found.type != "directory":
-        raise await call.not_found_error(bucket=bucket)
+        raise S3Error("NoSuchKey", Key=call.key)
     return found
 
 

@@ -17,7 +17,7 @@ from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.net.tls import dns_names
 from raftfs.common.net.tokens import digest_of
 from raftfs.common.paths import ROOT
-from raftfs.common.protocol.headers import PROBE
+from raftfs.common.protocol.headers import GRANTS_DIGEST, PROBE
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import AccessControl
@@ -175,6 +175,7 @@ async def run_as_caller(
     access: AccessControl, caller: Caller, request: Request, handler: Callable[[Request], Awaitable[Response]]
 ) -> Response:
     """Run a handler with the caller's permissions and rate limit."""
+    caller.assumed_digest = request.headers.get(GRANTS_DIGEST)
     # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
     with access.acting_as(caller, counted=not _is_upload_poll(request), is_renewal=request.is_renewal):
         try:
@@ -184,6 +185,9 @@ async def run_as_caller(
             if caller.record is not None and caller.record.has_changing_grants:
                 await access.require_valid_caller(request.remaining_s())  # this node may lack a new grant
             raise
+        finally:
+            if caller.is_confirmed and not request.relayed:
+                request.grants_digest = caller.grants_digest()
     # Every check records its path. A success without one means that the handler has checked nothing.
     needs_paths = request.required_access is RequiredAccess.PATHS
     if needs_paths and not caller.touched and not request.relayed and response.status < 400:

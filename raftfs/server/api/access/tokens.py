@@ -94,6 +94,7 @@ class TokenRoutes(RouteGroup):
         caller = current_caller()
         if caller.record is not None and caller.record.has_changing_grants:
             await self.service.access.require_valid_caller(request.remaining_s())
+        request.grants_digest = caller.grants_digest()
         name = None if caller.is_trusted else caller.name
         found: dict[str, Any] = {"name": name, "grants": grants_json(caller.grants)}
         if (token := caller.record) is not None and token.person is not None:

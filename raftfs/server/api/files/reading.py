@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
@@ -16,8 +17,9 @@ from raftfs.common.http.request import QueryParameters
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol import key_listing
-from raftfs.common.protocol.headers import BUCKET_STAMP
+from raftfs.common.protocol.headers import BUCKET_STAMP, VERSION_SPAN
 from raftfs.common.protocol.key_listing import KeyListingEntry, KeyListingPage
+from raftfs.common.protocol.misses import Miss, with_miss
 from raftfs.common.protocol.upload_names import private_owner
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.common.thread_pool import to_thread
@@ -25,6 +27,7 @@ from raftfs.limits import (
     FILE_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
     GLOB_BYTES_MAX,
+    LOOP_LISTING_STEPS_MAX,
     OPEN_FILE_HOLD_S,
     OPEN_FILE_RENEWAL_S,
     PAGE_ENTRIES_DEFAULT,
@@ -89,6 +92,7 @@ _RANGE_HEADERS: Final = (
     ),
 )
 _FILE_HEADERS: Final = (*STAT_HEADERS, *OBJECT_LOCK_RESPONSE_HEADERS)
+_SPAN_FIELDS: Final = ("since", "until", "ended_ms", "removed", "at", "is_kept")
 _LOOKUP_ERRORS: Final = (errors.NotFound, errors.NotADirectory, errors.Pruned)
 _EXPORT_LIMIT: Final = Parameter("limit", LIMIT.text, int_schema(1, PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX))
 _TIME_CONFLICT: Final = "query parameter 'time_ms' cannot be combined with cursor, revision or order=keys"
@@ -105,6 +109,9 @@ _HOLD: Final = Parameter(
     f"`revision` every {OPEN_FILE_RENEWAL_S:g} seconds while you read the file. Requires `get-versions`.",
     FLAG_SCHEMA,
 )
+_VERSION_ID: Final = Parameter(
+    "version_id", "Read the version of a file in a bucket that has this ID. It excludes `revision` and `hold`."
+)
 _UPLOAD_PATH: Final = Parameter("path", "The destination of the upload.", PATH_SCHEMA, required=True)
 _NO_SCRIPTS_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """Stored files share an origin with the API and the dashboard, so they must not run scripts in it."""
@@ -115,7 +122,7 @@ _CONTENT_RANGE: Final = Parameter(
 
 class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
+        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD, _VERSION_ID),
         headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
             200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*_FILE_HEADERS, _CONTENT_RANGE)),
@@ -128,6 +135,8 @@ class ReadRoutes(RouteGroup):
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
         read, path = parse_read_options(request), normalize(request.path)
+        if (version_id := _parse_version_id(request.query)) is not None:
+            return file_response(await self.service.files.open_version(path, version_id, read), request)
         if has_role("get", path) and exceeds_frame(request, path, self.service.reader):
             require_role("get", path)  # records that permissions were checked
             return Response(status=0)
@@ -152,7 +161,7 @@ class ReadRoutes(RouteGroup):
     @operation(
         "HEAD /v1/files/{path}",
         "Get the attributes and metadata of a file or directory.",
-        query=(*READ_QUERY, PUBLIC, FORWARD, _HOLD),
+        query=(*READ_QUERY, PUBLIC, FORWARD, _HOLD, _VERSION_ID),
         headers=(*READ_CONDITIONS, WANTS_AUTHORS_HEADER),
         responses={
             200: ResponseSpec("The file or directory exists.", headers=(*_FILE_HEADERS, AUTHOR_HEADER)),
@@ -162,7 +171,10 @@ class ReadRoutes(RouteGroup):
     )
     async def head_file(self, request: Request) -> Response:
         read = parse_read_options(request)
-        stat, info = await self.service.files.stat(request.path, read)
+        if (version_id := _parse_version_id(request.query)) is None:
+            stat, info = await self.service.files.stat(request.path, read)
+        else:
+            stat, info = await self.service.files.stat_version(request.path, version_id, read)
         if request.query.get("hold"):
             self.service.files.hold_open_file(stat.path, info.revision if read.revision is None else read.revision)
         response = head_response(stat, info, request)
@@ -223,7 +235,17 @@ class ReadRoutes(RouteGroup):
         raises=_LOOKUP_ERRORS,
     )
     async def get_directory(self, request: Request) -> Response:
-        path, read, query = normalize(request.path), parse_read_options(request), request.query
+        path = normalize(request.path)
+        try:
+            return await self._list_directory(request, path)
+        except (errors.NotFound, errors.NotADirectory) as error:
+            if not is_share_visitor():
+                with_miss(error, Miss(self.service.bucket_cache.state_of(path).stamp))
+            raise
+
+    async def _list_directory(self, request: Request, path: str) -> Response:
+        read = parse_read_options(request)
+        query = request.query
         tops = readable_subtrees(path, "list")
         if request.headers.get("Accept") == key_listing.MEDIA_TYPE and query.get("order") == "keys":
             return await self._list_keys_compactly(path, read, query, tops)
@@ -231,7 +253,7 @@ class ReadRoutes(RouteGroup):
         page, info = await self.service.files.query(
             None if tops else path, read, partial(_list_with_version_ids, list_page),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
-            needed="list",
+            needed="list", loop_steps_max=0 if "glob" in query else LOOP_LISTING_STEPS_MAX,  # a pattern can be slow
         )  # fmt: skip
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))
@@ -251,6 +273,7 @@ class ReadRoutes(RouteGroup):
             lambda reader: _encode_compactly(list_keys(reader)),
             prefix=query.get("prefix") or "",
             needed="list",
+            loop_steps_max=LOOP_LISTING_STEPS_MAX,
         )
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         response = Response(body, headers={"Cache-Control": "no-store"}, content_type=key_listing.MEDIA_TYPE)
@@ -326,6 +349,13 @@ class ReadRoutes(RouteGroup):
                 reader.revision() if until is None else until),
         )  # fmt: skip
         return await respond_with_export(self.service, page, info)
+
+
+def _parse_version_id(query: QueryParameters) -> str | None:
+    version_id: str | None = query.get("version_id")
+    if version_id is not None and (query.get("revision") is not None or query.get("hold")):
+        raise errors.InvalidRequest("query parameter 'version_id' cannot be combined with revision or hold")
+    return version_id
 
 
 async def respond_with_export(service: Service, page: state.ExportPage, info: ReadInfo) -> Response:
@@ -541,6 +571,8 @@ def _read_response_headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
     headers["Content-Type"] = stat.content_type or "application/octet-stream"
     if info.object_lock is not None:
         headers |= object_lock_headers(info.object_lock)
+    if info.version is not None:
+        headers[VERSION_SPAN] = json.dumps({name: getattr(info.version, name) for name in _SPAN_FIELDS})
     headers["Accept-Ranges"] = "bytes"
     headers["Cache-Control"] = "no-cache"
     headers |= _NO_SCRIPTS_HEADERS

@@ -4,15 +4,29 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 
-from raftfs.common.paths import normalize
+from raftfs.common.buckets import NULL_ID, MalformedSetting
+from raftfs.common.paths import ROOT, normalize
+from raftfs.common.protocol.misses import Miss, with_miss
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.errors import ChunkUnavailable, Conflict, DeadlineExceeded, NotFound, UploadNotFound
-from raftfs.limits import HELD_REVISIONS_MAX
+from raftfs.errors import (
+    ChunkUnavailable,
+    Conflict,
+    DeadlineExceeded,
+    InvalidRequest,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RaftfsError,
+    UploadNotFound,
+)
+from raftfs.limits import HELD_REVISIONS_MAX, LOOP_HISTORY_STEPS_MAX
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
@@ -32,6 +46,7 @@ from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.batch_reads import FileRange, find_piece, read_ranges
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
+from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
 from raftfs.server.service.files.reads import OpenFile, ReadGate
 from raftfs.server.service.lru import lru_put
@@ -40,10 +55,12 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, Reader, cursor_revision
+from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
+from raftfs.server.state.storage.work_budget import OverBudget, run_within_budget
+from raftfs.server.state.version_tables.version_ids import load_versioning
 
 T = TypeVar("T")
 Found = TypeVar("Found", Stat, FileVersion)
@@ -89,6 +106,55 @@ class Files:
         is_ancestor = bool(readable_subtrees(path, needed))
         version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
         return self._open_version(version, info, read.revision)
+
+    async def stat_version(self, path: str, version_id: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
+        """Return the version of a file that has this ID. Raises NotFound, also for a delete marker."""
+        path = normalize(path)
+        require_history_access()
+
+        def find(reader: Reader) -> PastVersion | Removal | None:
+            # Without versioning, null is only another name of the current file.
+            if version_id != NULL_ID or reader.run_query(load_versioning, path).status is not None:
+                require_role(required_actions.FIND_VERSION, path)
+            return reader.find_version(path, version_id)
+
+        try:
+            found, info = await self.query(path, read, find, needed="get", loop_steps_max=LOOP_HISTORY_STEPS_MAX)
+        except MalformedSetting as error:
+            raise InvalidRequest(str(error)) from None
+        if not isinstance(found, PastVersion):
+            raise self._missing_version_error(path, version_id, found)
+        info = msgspec.structs.replace(self.with_object_lock(info, found.stat), version=found)
+        return self.with_bucket_state(found.stat, info)
+
+    async def open_version(self, path: str, version_id: str, read: ReadOptions) -> OpenFile:
+        """Like ``open``, for the version that ``stat_version`` finds."""
+        stat, info = await self.stat_version(path, version_id, read)
+        assert info.version is not None
+        revision = StoreRevision(info.version.at)
+        with self._reader.transaction():
+            try:
+                version = self._reader.open(stat.path, revision)
+            except (Pruned, IsADirectory, NotADirectory):
+                version = None
+            if version is None or version.stat.contents_revision != stat.contents_revision:  # deleted since the lookup
+                raise self._missing_version_error(stat.path, version_id, None)
+            if info.version.until is not None:
+                require_role("get-versions", stat.path)
+        # The history has the version's present tags. The ETag must be the one that a resumed download will find.
+        stat = msgspec.structs.replace(stat, revision=version.stat.revision)
+        return self._open_version(msgspec.structs.replace(version, stat=stat), info, revision)
+
+    def _missing_version_error(self, path: str, version_id: str, marker: Removal | None) -> RaftfsError:
+        stamp = self._buckets.state_of(path).stamp
+        if marker is None:
+            return with_miss(NotFound(f"{path} has no version {version_id!r}"), Miss(stamp, marker_id=""))
+        error = NotFound(f"version {version_id!r} of {path} is a delete marker")
+        return with_miss(error, Miss(stamp, marker.version_id, marker.removed_ms))
+
+    def describe_miss(self, path: str) -> Miss:
+        """See ``describe_missing_file``."""
+        return describe_missing_file(self._reader, self._buckets.state_of(path), path)
 
     def hold_open_file(self, path: str, revision: int) -> None:
         """Protect the revision at which the caller has just looked up a normalized path. Raises Forbidden if it could
@@ -157,9 +223,14 @@ class Files:
             require_visible_entry(self._reader, path)
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
-            found = get(path, read.revision)
-            if found is None:
-                raise NotFound(f"{path} does not exist")
+            try:
+                found = get(path, read.revision)
+                if found is None:
+                    raise NotFound(f"{path} does not exist")
+            except (NotFound, NotADirectory, IsADirectory) as error:
+                if read.revision is None and has_role("get", path) and not is_share_visitor():
+                    with_miss(error, self.describe_miss(path))
+                raise
             stat = found if isinstance(found, Stat) else found.stat
             if only_directory and not stat.is_directory:
                 if has_role(required_actions.EXISTENCE, path):  # it must not mistake the file for a missing one
@@ -172,12 +243,14 @@ class Files:
 
     async def query(
         self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
-        prefix: str = "", needed: Need = "reader",
+        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0,
     ) -> tuple[T, ReadInfo]:  # fmt: skip
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
         ``get`` returns only names that start with ``prefix``. ``needed``: the permission for the path. Raises the
-        errors of ``get``, and DeadlineExceeded."""
+        errors of ``get``, and DeadlineExceeded.
+
+        With ``loop_steps_max``, it is first tried on the event loop, so it must be repeatable; see ``work_budget``."""
         if path is not None:
             require_listing_access(path, prefix)
         # A cursor pins the revision of the first page, which this node may not have reached yet.
@@ -193,13 +266,21 @@ class Files:
                 info = self._read_gate.build_read_info(reader, shown, age_ms)
                 return get(reader), info
 
-        try:
-            async with asyncio.timeout_at(deadline_s):
-                found, info = await self._list_thread.call(work)
-        except TimeoutError:
-            raise DeadlineExceeded(
-                f"listing {path or 'all files'} timed out, because other listings are queued before it"
-            ) from None
+        result = None
+        # Whether the root is still public depends on every bucket, which only the thread checks.
+        if loop_steps_max and not (path == ROOT and is_share_visitor()):
+            with suppress(OverBudget), self._reader.transaction():
+                info = self._read_gate.build_read_info(self._reader, shown, age_ms)
+                result = self._reader.run_query(run_within_budget, loop_steps_max, partial(get, self._reader)), info
+        if result is None:
+            try:
+                async with asyncio.timeout_at(deadline_s):
+                    result = await self._list_thread.call(work)
+            except TimeoutError:
+                raise DeadlineExceeded(
+                    f"listing {path or 'all files'} timed out, because other listings are queued before it"
+                ) from None
+        found, info = result
         if pinned is not None and isinstance(found, Page | ExportPage):
             self.holds.renew_or_release_listing_hold(pinned, is_last=found.next is None)
         return found, info

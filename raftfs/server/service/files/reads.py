@@ -15,6 +15,7 @@ from raftfs.common.protocol.multiplexing_protocol import FramedEntry
 from raftfs.errors import InvalidRequest, Pruned, RangeNotSatisfiable, Unavailable
 from raftfs.server.chunks import ChunkReader
 from raftfs.server.service.authorization import AccessControl, require_role
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits, PieceRange, PieceReader
@@ -73,6 +74,8 @@ class ReadGate:
         # In the state that is read: the caller was authenticated before the barrier, and may be revoked since.
         self._access.require_valid_credentials(reader)
         stale = read.consistency != "linearizable"
+        if not stale:
+            current_caller().confirm()
         if read.revision is not None and read.revision > (newest := reader.newest_revision()):
             detail = f"revision {read.revision} was requested, but this node is at revision {newest}"
             raise Unavailable(detail, retry_after_s=1.0) if stale else InvalidRequest(detail)

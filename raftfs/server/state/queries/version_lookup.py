@@ -95,6 +95,18 @@ def add_version_ids(db: sqlite3.Connection, current: int, versions: list[PastVer
     removals[:] = [shown_removal(one) for one in removals]
 
 
+def find_current_marker(db: sqlite3.Connection, current: int, path: str) -> Removal | None:
+    """Return the delete marker that S3 shows as the newest version of a path, if any. Raises MalformedSetting."""
+    entries = PathHistory(db, current).iter_versions_and_deletions(path)
+    newest = next(filter(is_file_or_delete_marker, entries), None)
+    if not isinstance(newest, Removal):
+        return None
+    removals = [newest]
+    add_version_ids(db, current, [], removals)
+    [marker] = removals
+    return marker if marker.version_id and not marker.is_hidden else None
+
+
 def find_versions(
     db: sqlite3.Connection,
     current: int,

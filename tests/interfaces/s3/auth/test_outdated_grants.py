@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
 
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.gateway_client import KnownGrants
 from raftfs.client.options import Options
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from raftfs.models import Grant
+from raftfs.limits import CLIENT_SHORTCUT_REQUESTS
+from raftfs.models import Grant, Whoami
 from tests.interfaces.s3.auth.all_operations import SECRET, call_all_operations
 from tests.interfaces.s3.conftest import Endpoint
 
@@ -39,9 +42,11 @@ def demoted_client(gateway: tuple[Endpoint, AccessKeyCache], name: str, secret: 
     with pytest.raises(ClientError):
         s3.get_bucket_tagging(Bucket="missing")
     store = keys.client_for_key(name, secret)
+    writer = store.acting_as(replace(store._caller_credentials, grants_digest="outdated"))
+    old_grants = KnownGrants(Whoami(name=name, grants=[Grant(role="admin", prefix="/")]), "outdated", writer)
 
     def restore_old_grants(**_: object) -> None:
-        store.last_grants = [Grant(role="admin", prefix="/")]
+        store.last_grants = old_grants
 
     s3.meta.events.register("before-send.s3", restore_old_grants)
     return s3
@@ -89,3 +94,34 @@ def test_grant_that_was_added_applies_to_the_next_request(gateway, bucket: str) 
         s3.list_objects_v2(Bucket=bucket)
     endpoint.fs.admin.users.set(bucket, policies=["readwrite"])
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
+
+
+def test_leader_rejects_a_write_that_the_gateway_has_checked_with_outdated_grants(gateway, s3, bucket: str) -> None:
+    """The nodes themselves would ask for the permission to lock the object only at the completion."""
+    locked = f"{bucket}-locked"
+    s3.create_bucket(Bucket=locked, ObjectLockEnabledForBucket=True)
+    secret = gateway[0].fs.admin.tokens.create(bucket, [f"put:/{locked}"], s3=True)
+    demoted = demoted_client(gateway, bucket, secret)
+    with pytest.raises(ClientError, match="AccessDenied"):
+        demoted.create_multipart_upload(Bucket=locked, Key="k", ObjectLockLegalHoldStatus="ON")
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket=locked)
+
+
+def test_write_that_the_new_grants_allow_too_is_applied_once(gateway, s3: Any, bucket: str) -> None:
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key="k", Body=b"data")
+    gateway[0].fs.admin.users.set(bucket, secret=USER_SECRET, policies=["readwrite"])
+    demoted = demoted_client(gateway, bucket)
+    copied = demoted.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/k")["VersionId"]
+    assert [one["VersionId"] for one in s3.list_object_versions(Bucket=bucket, Prefix="copy")["Versions"]] == [copied]
+    demoted.delete_object(Bucket=bucket, Key="copy", VersionId=copied)
+    assert "Versions" not in s3.list_object_versions(Bucket=bucket, Prefix="copy")
+
+
+@pytest.mark.parametrize("actions", ["put", "list"])
+def test_key_without_get_learns_nothing_from_a_miss(gateway, bucket: str, actions: str) -> None:
+    endpoint, _ = gateway
+    s3 = endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"{actions}:/{bucket}"], s3=True))
+    for _ in range(2 * CLIENT_SHORTCUT_REQUESTS):  # the later ones take the fast path
+        with pytest.raises(ClientError, match="403"):
+            s3.head_object(Bucket=bucket, Key="missing")

@@ -1,0 +1,27 @@
+"""Describes the read of a missing file; see ``raftfs.common.protocol.misses``."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from raftfs.common.buckets import MalformedSetting
+from raftfs.common.protocol.misses import Miss
+from raftfs.limits import LOOP_HISTORY_STEPS_MAX
+from raftfs.server.service.bucket_cache import BucketState
+from raftfs.server.state import Reader
+from raftfs.server.state.queries.version_lookup import find_current_marker
+from raftfs.server.state.storage.work_budget import OverBudget, run_within_budget
+
+
+def describe_missing_file(reader: Reader, bucket: BucketState, path: str) -> Miss:
+    """Call this in the transaction that has found no current file, and only for a caller with ``get``."""
+    if bucket.versioning.status is None:
+        return Miss(bucket.stamp, marker_id="")
+    find = partial(reader.run_query, find_current_marker, reader.newest_revision(), path)
+    try:
+        marker = reader.run_query(run_within_budget, LOOP_HISTORY_STEPS_MAX, find)
+    except (OverBudget, MalformedSetting):  # most callers do not need the marker, and a gateway reads the history
+        return Miss(bucket.stamp)
+    if marker is None:
+        return Miss(bucket.stamp, marker_id="")
+    return Miss(bucket.stamp, marker.version_id, marker.removed_ms)
