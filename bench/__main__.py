@@ -17,13 +17,14 @@ from bench import machine, namespace, results, sets, tables
 from bench.run import Run
 
 _REQUEST_SETS = ("s3", "library", "etcd")
+_CLIENT_SETS = ("s3_clients", "s3_clients_tls")
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
     (
         "--rounds",
         int,
         3,
         "measurements of each workload",
-        (*_REQUEST_SETS, "programs", "mount", "network", "growth", "recovery", "scale", "keys"),
+        (*_REQUEST_SETS, *_CLIENT_SETS, "programs", "mount", "network", "growth", "recovery", "scale", "keys"),
     ),
     (
         "--seconds",
@@ -45,9 +46,10 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
         int,
         64,
         "size of a large object in MiB",
-        ("s3", "library", "programs", "mount", "network", "slow_clients"),
+        (*_CLIENT_SETS, "s3", "library", "programs", "mount", "network", "slow_clients"),
     ),
-    ("--tree-files", int, 500, "files in the tree that programs copy", ("programs", "mount")),
+    ("--tree-files", int, 500, "files in the tree that programs copy", (*_CLIENT_SETS, "programs", "mount")),
+    ("--requests", int, 100, "requests that boto3 sends in one measurement", _CLIENT_SETS),
     ("--failovers", int, 10, "how often the leader is killed, and how often it is frozen", ("failover",)),
     (
         "--files",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
+import shutil
 import ssl
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -18,6 +19,7 @@ from bench import machine, namespace, processes
 from bench.results import RAFTFS
 from bench.run import Run
 from bench.signing import BUCKET, REGION, Signer
+from raftfs.common.net import certificates
 from raftfs.testing import LocalCluster
 
 _HOST: Final = "127.0.0.1"
@@ -37,13 +39,14 @@ _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 @dataclass(frozen=True)
 class Endpoint:
     """The URL of a system, and the processes whose CPU time counts as its cost. ``node_pids`` are the raftfs nodes
-    among them."""
+    among them. ``ca`` has issued the certificate of an HTTPS URL."""
 
     url: str
     pids: list[int]
     access_key: str = _ACCESS_KEY
     secret_key: str = _SECRET_KEY
     node_pids: list[int] = field(default_factory=list)
+    ca: Path | None = None
 
     def signer(self) -> Signer:
         return Signer(urlsplit(self.url).netloc, self.access_key, self.secret_key)
@@ -83,27 +86,44 @@ def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
     variables = cluster.s3_environment
     keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
     node_pids = pids_of(cluster, cluster.nodes)
-    return with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys, node_pids), cluster.ca)
+    return with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys, node_pids, cluster.ca))
 
 
-def minio(directory: Path) -> AbstractContextManager[Endpoint]:
+def minio(directory: Path, *, tls: bool = False) -> AbstractContextManager[Endpoint]:
     addresses = [f"{namespace.ADDRESS}:{_MINIO_PORT + number}" for number in range(3)]
-    return minio_cluster(directory, addresses, [["minio"]] * 3)
+    ca = _issue_minio_certificate(directory) if tls else None
+    return minio_cluster(directory, addresses, [["minio"]] * 3, ca)
+
+
+def _issue_minio_certificate(home: Path) -> Path:
+    """Put a certificate where MinIO looks for one, which enables TLS. Return the certificate of its CA."""
+    folder = home / ".minio" / "certs"
+    (folder / "CAs").mkdir(parents=True)
+    ca = certificates.make_ca(home)
+    certificate = certificates.issue(home, "minio", hosts=[namespace.ADDRESS])
+    shutil.copy(ca, folder / "CAs")
+    shutil.copy(certificate, folder / "public.crt")
+    shutil.copy(certificate.with_suffix(".key"), folder / "private.key")
+    return ca
 
 
 @contextmanager
-def minio_cluster(directory: Path, addresses: list[str], programs: list[list[object]]) -> Iterator[Endpoint]:
+def minio_cluster(
+    directory: Path, addresses: list[str], programs: list[list[object]], ca: Path | None = None
+) -> Iterator[Endpoint]:
     """Three servers with one drive each, which gives two data shards and one parity shard per object. ``programs`` has
     the command that runs ``minio`` for each address."""
-    drives = [f"http://{address}{directory}/drive{number}" for number, address in enumerate(addresses)]
+    scheme = "http" if ca is None else "https"
+    drives = [f"{scheme}://{address}{directory}/drive{number}" for number, address in enumerate(addresses)]
     commands = [
         [*program, "server", "--quiet", "--address", f":{address.partition(':')[2]}", *drives]
         for program, address in zip(programs, addresses, strict=True)
     ]
     with processes.running(commands, directory, _MINIO_ENVIRONMENT) as pids:
         for address in addresses:  # succeeds only if the cluster could lose this server, so all drives are online
-            processes.wait_for(partial(succeeds, f"http://{address}/minio/health/cluster?maintenance=true"), "MinIO")
-        yield with_bucket(Endpoint(f"http://{addresses[0]}", pids))
+            health_url = f"{scheme}://{address}/minio/health/cluster?maintenance=true"
+            processes.wait_for(partial(succeeds, health_url, ca), "MinIO")
+        yield with_bucket(Endpoint(f"{scheme}://{addresses[0]}", pids, ca=ca))
 
 
 @contextmanager
@@ -188,13 +208,13 @@ api_bind_addr = "{_HOST}:{_GARAGE_PORT + number}"
     return path
 
 
-def with_bucket(endpoint: Endpoint, ca: Path | None = None) -> Endpoint:
+def with_bucket(endpoint: Endpoint) -> Endpoint:
     """Create the bucket, and wait until it accepts an object."""
     for path, body in ((f"/{BUCKET}", b""), (f"/{BUCKET}/ready", bytes(4096))):
         headers = endpoint.signer().headers("PUT", path, payload_sha256="UNSIGNED-PAYLOAD")
         headers["Content-Type"] = "application/octet-stream"
         request = urllib.request.Request(endpoint.url + path, body, headers, method="PUT")
-        processes.wait_for(partial(succeeds, request, ca), endpoint.url)
+        processes.wait_for(partial(succeeds, request, endpoint.ca), endpoint.url)
     return endpoint
 
 

@@ -20,6 +20,23 @@ def render(result: Result) -> str:
     return "\n\n".join([*parts, f"Measured in {rounds} with `{result.command}`."])
 
 
+def render_summary(plain: Result, secure: Result, workloads: Sequence[str]) -> str:
+    """Return one table for a set and its variant with TLS: ``workloads``, and the worst one for raftfs in each."""
+    variants = (plain, secure)
+    rows = []
+    for name in dict.fromkeys([*workloads, *map(_worst_workload, variants)]):
+        row = plain.rows[name]
+        values = [quantity(row.median(column), row.unit) for column in plain.columns]
+        speedups = [_speedup(result.rows[name], result.peers, result.rounds) for result in variants]
+        rows.append([name, *values, *speedups])
+    header = [f"workload ({plain.machine.cores} cores)", *plain.columns, "speedup", "with TLS and access control"]
+    return table(header, rows)
+
+
+def _worst_workload(result: Result) -> str:
+    return min(result.rows, key=lambda name: result.rows[name].speedups(result.peers) or ())
+
+
 def render_busiest(result: Result) -> str:
     """Return a table of the CPU time per request of single raftfs processes, and the request rate that it allows."""
     rows = []

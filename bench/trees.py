@@ -33,6 +33,17 @@ def create(root: Path, sizes: Sequence[int]) -> Path:
     return root
 
 
+def create_nested(root: Path, files: int) -> Path:
+    """Create a tree like one of source code: two levels of directories, five files in each, a median size of 8 KiB."""
+    draw = random.Random(1)
+    for number in range(files):
+        directory = root / f"package{number // 50}" / f"module{number // 5}"
+        directory.mkdir(parents=True, exist_ok=True)
+        size = min(int(draw.lognormvariate(9, 1.4)), 500_000)
+        (directory / f"file{number}.dat").write_bytes(os.urandom(size))
+    return root
+
+
 def digests(root: Path) -> dict[Path, bytes]:
     files = (path for path in root.rglob("*") if path.is_file())
     return {path.relative_to(root): hashlib.sha256(path.read_bytes()).digest() for path in files}

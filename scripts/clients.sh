@@ -72,6 +72,7 @@ if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then
     exit
 fi
 conda minio minio-server
+conda mc minio-client
 if [ "${1:-}" = --bench ]; then
     for package in seaweedfs garage etcd rclone restic; do
         conda "$package" "$package"
@@ -81,6 +82,5 @@ fi
 javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3 minio@8
 javascript api openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5 tus-js-client@4
 install openapi-python-client python_program openapi-python-client 0.29.1
-conda mc minio-client
 conda seaweedfs seaweedfs
 conda garage garage

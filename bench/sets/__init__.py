@@ -5,8 +5,20 @@ from typing import Final
 TIME_SHARES: Final = {
     "s3": 44, "library": 24, "programs": 20, "etcd": 6, "failover": 6, "mount": 40, "growth": 20, "memory": 10,
     "network": 30, "lifecycle": 10, "recovery": 20, "scale": 100, "slow_clients": 20, "overload": 100, "keys": 10,
+    "s3_clients": 22, "s3_clients_tls": 24,
 }  # fmt: skip
 """All sets, each with its relative share of ``--time-limit``."""
 
-DEFAULT: Final = ("s3", "library", "programs", "etcd", "failover", "mount", "memory", "network")
+DEFAULT: Final = (
+    "s3_clients",
+    "s3_clients_tls",
+    "s3",
+    "library",
+    "programs",
+    "etcd",
+    "failover",
+    "mount",
+    "memory",
+    "network",
+)
 """The sets of ``docs/performance.md``, which are published from one run."""

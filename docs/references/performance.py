@@ -9,12 +9,14 @@ from bench import chart, results, sets, tables
 
 RESULTS = Path(__file__).parents[1] / "performance"
 _CHART_TITLE = "S3 throughput (longer is faster; each workload is scaled to its fastest system)"
-_GUARANTEES = {  # docs/performance.md has the details
-    "raftfs": "Data and metadata fsynced on two of three servers; linearizable",
-    "MinIO": "Erasure-coded shards synced on at least two of three servers; read-after-write consistency",
-    "SeaweedFS": "Data on three servers, metadata on one; neither is fsynced",
-    "Garage": "Data and metadata on two of three servers, with fsync enabled; read-after-write consistency",
-}
+_HEADLINE_WORKLOADS = (
+    "`rclone copy`, upload",
+    "`rclone copy`, download",
+    "`mc mirror`, upload",
+    "`mc rm -r`",
+    "boto3: put 4 KiB under a new prefix",
+    "boto3: get 4 KiB",
+)
 
 
 def render_set(name: str) -> str:
@@ -30,19 +32,13 @@ def render_busiest() -> str:
 
 
 def render_headline() -> str:
-    """Return the README's summary: small and large puts and gets, the worst workload, guarantees, and failover."""
-    s3, failover = results.load(RESULTS, "s3"), results.load(RESULTS, "failover")
-    if s3 is None:
+    """Return the README's summary: real programs compared with MinIO, and failover."""
+    plain = results.load(RESULTS, "s3_clients")
+    secure = results.load(RESULTS, "s3_clients_tls")
+    if plain is None or secure is None:
         return "No results are published."
-    worst = min(s3.rows, key=lambda name: s3.rows[name].speedups(s3.peers) or ())
-    shown = {
-        name: row for name, row in s3.rows.items() if name in ("Put 4 KiB", "Get 4 KiB", worst) or row.unit == "MB/s"
-    }
-    rows = [
-        [system, *(tables.quantity(row.median(system), row.unit) for row in shown.values()), _GUARANTEES[system]]
-        for system in s3.columns
-    ]
-    text = tables.table([f"system ({s3.machine.cores} cores)", *shown, "guarantees in this setup"], rows)
+    text = tables.render_summary(plain, secure, _HEADLINE_WORKLOADS)
+    failover = results.load(RESULTS, "failover")
     if failover is None:
         return text
     killed, frozen = (tables.quantity(row.median("median"), row.unit) for row in failover.rows.values())

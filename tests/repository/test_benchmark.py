@@ -95,6 +95,20 @@ def test_speedup_over_the_first_peer_has_its_own_column() -> None:
     assert values.endswith("| **0.50** | **2.00** |")
 
 
+def test_summary_adds_the_worst_workload_of_each_variant() -> None:
+    def result(**speedups: float) -> Result:
+        rows = {name: row("/s", raftfs=[speedup], peer=[1.0]) for name, speedup in speedups.items()}
+        return Result("s3_clients", "", MACHINE, 1, ["peer"], rows=rows)
+
+    plain = result(chosen=2.0, omitted=0.9, slow=0.5, slow_with_tls=1.0)
+    secure = result(chosen=3.0, omitted=0.9, slow=0.6, slow_with_tls=0.4)
+    assert tables.render_summary(plain, secure, ["chosen"]).splitlines()[2:] == [
+        "| chosen | 2.00/s | 1.00/s | **2.00** | **3.00** |",
+        "| slow | 0.50/s | 1.00/s | **0.50** | **0.60** |",
+        "| slow_with_tls | 1.00/s | 1.00/s | **1.00** | **0.40** |",
+    ]
+
+
 def test_busiest_processes_bound_the_request_rate() -> None:
     rows = {"Get": Row("/s", {"raftfs": [Sample(1.0, busiest_process_ms=0.3, busiest_node_ms=0.05)]})}
     lines = tables.render_busiest(Result("s3", "", MACHINE, rows=rows)).splitlines()
