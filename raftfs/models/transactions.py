@@ -232,7 +232,8 @@ class MkdirOperation(_Request):
 
 class RemoveOperation(_Importable):
     """Delete a file or directory. If ``type`` is given, the entry must have that type. With ``recursive``, a directory
-    is deleted with everything in it.
+    is deleted with everything in it. With ``unchanged_since``, which requires data format 8, a directory counts as not
+    empty if it has gained or lost an entry after that revision of the store.
     """
 
     op: Literal["remove"] = "remove"
@@ -240,6 +241,7 @@ class RemoveOperation(_Importable):
     type: EntryType | None = None
     recursive: bool = False
     if_match: _FileRevision | None = None
+    unchanged_since: _StoreRevision | None = None
 
 
 class RenameOperation(MoveRequest, _Importable):

@@ -281,6 +281,7 @@ EXEMPT_CONSTANTS = {
     },
     "tables/timelines": {"_ID_BYTES", "_ENDED_TERM"},  # the layout of its table
     "storage/wal_checksums": {"LOCAL_READ_FRAMES_MAX"},
+    "keys/deletion": {"LIGHT_KEY_COMPONENTS_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""

@@ -28,7 +28,7 @@ from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.http.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.net.tls import common_name
 from raftfs.common.protocol.write_frames import FramedWrite
-from raftfs.errors import InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed
+from raftfs.errors import InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed, RaftfsError
 from raftfs.limits import QUERY_PARAMETERS_MAX, REQUEST_DEADLINE_S_MAX
 
 _ABSOLUTE_URL_PREFIX: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
@@ -94,6 +94,14 @@ class ClientInfo(msgspec.Struct):
     rejection: str = ""  # why the sign-in was rejected
 
 
+class AuditedItem(msgspec.Struct, frozen=True):
+    """One path of a write whose paths succeed or fail separately, and therefore get an audit record each."""
+
+    path: str
+    error: RaftfsError | None
+    revision: int | None
+
+
 class Request(msgspec.Struct, eq=False):
     """An incoming HTTP request. Construction never fails; ``route_and_validate`` validates it."""
 
@@ -122,6 +130,7 @@ class Request(msgspec.Struct, eq=False):
     # Set while the request is handled.
     subject: str = ""  # the member, token or snapshot concerned, for the audit log
     reveals_secrets: bool = False  # the response does, so the request is audited even if it is a read
+    audited_items: list[AuditedItem] | None = None
     permission_changes: Mapping[str, list[str]] | None = None  # further fields of the audit record, such as "attach"
     is_probe: bool = False  # a server asks whether a path is public or an origin allowed, so a rejection is not audited
     allowed_origin: str = ""  # of the page on another origin that may read the response
@@ -185,8 +194,9 @@ class Request(msgspec.Struct, eq=False):
             return
         self.framed_write = None
         query = {"forward": "never"}
-        if self.method == "PUT":
+        if self.method == "PUT" or write.as_key:
             query = write.query() | query
+        if self.method == "PUT":
             headers = CIMultiDict(self.headers)
             headers.extend(write.headers())  # a header that the sender has repeated is then rejected
             self.headers = headers

@@ -97,6 +97,8 @@ ROUTES: Final = {
     "public": Route("/v1/public", _POST_PATHS, slow="POST"),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS, slow="POST"),
+    "delete-keys": Route("/v1/delete-keys", _POST_PATHS, slow="POST"),
+    "directory-keys": Route("/v1/directory-keys", _POST_PATHS, slow="POST"),
     "version-tags": Route("/v1/version-tags", _POST_PATHS, slow="POST"),
     "changes": Route("/v1/changes", {"GET": RequiredAccess.ADMIN}),
     "undo": Route("/v1/undo", {"POST": RequiredAccess.ADMIN}),

@@ -21,8 +21,8 @@ WRITE_TARGET: Final = "/v1/files/"
 
 
 class FramedWrite(msgspec.Struct, array_like=True, frozen=True, forbid_unknown_fields=True):
-    """The per-file fields of a PUT or DELETE; a DELETE uses only ``path``. Credentials and conditions remain headers,
-    which the leader caches in parsed form. The write is never forwarded."""
+    """The per-file fields of a PUT or DELETE; a DELETE uses only ``path`` and ``as_key``. Credentials and conditions
+    remain headers, which the leader caches in parsed form. The write is never forwarded."""
 
     path: str
     content_type: str = DEFAULT_CONTENT_TYPE

@@ -22,7 +22,9 @@ from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
 from raftfs.server.api.access.s3_keys import find_key_caller
 from raftfs.server.api.fast_path_reads import FastPathReads
 from raftfs.server.api.files.writing import (
+    delete_key_command,
     file_deleted_headers,
+    key_deleted_headers,
     not_found_as_412,
     put_file_command,
     put_response,
@@ -36,7 +38,7 @@ from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
-from raftfs.server.state.commands import Remove
+from raftfs.server.state.commands import DeleteKeys, Remove
 
 if TYPE_CHECKING:
     from raftfs.common.http import Request
@@ -165,9 +167,14 @@ class NodeFastPath:
         request = call.request
         assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
         if request.method == "DELETE":
-            headers_for = partial(file_deleted_headers, self._service, request.path, caller=caller)
             key, must_exist, if_match = _parse_delete_headers(request.headers)
-            remove = Remove(request.path, "file", False, if_match)
+            remove: DeleteKeys | Remove
+            if request.framed_write is not None and request.framed_write.as_key:
+                remove = delete_key_command(request.path, must_exist)
+                headers_for = partial(key_deleted_headers, self._service, request.path)
+            else:
+                remove = Remove(request.path, "file", False, if_match)
+                headers_for = partial(file_deleted_headers, self._service, request.path, caller=caller)
             proposal = self._service.proposer.propose_idempotent_nowait(remove, _write_options(request, key))
             proposal.add_done_callback(partial(_finish_call, call, partial(_send_deletion, headers_for)))
             return partial(_await_deletion, headers_for, proposal, must_exist)

@@ -245,6 +245,7 @@ def _describe_change(entry: CommittedEntry, command: bytes, result: Result) -> U
 _DESCRIPTIONS: Final[dict[type, str]] = {
     commands.CommitFile: "write {0.path} ({0.size} bytes)",
     commands.MakeDirectory: "create directory {0.path}",
+    commands.PutDirectoryKey: "create directory {0.path}",
     commands.Remove: "delete {0.path}",
     commands.Rename: "rename {0.source} to {0.target}",
     commands.Copy: "copy {0.source} to {0.target}",
@@ -268,6 +269,9 @@ def _describe_command(command: commands.Command, result: Result) -> tuple[list[s
     if isinstance(command, commands.UploadChunk) and result.upload is not None and result.code is Code.OK:
         path = result.upload.path
         return [path], f"{command.chunk.length} bytes at offset {command.offset} of the upload to {path}"
+    if isinstance(command, commands.DeleteKeys):
+        keys = list(dict.fromkeys(command.changed_paths()))
+        return keys, f"delete {keys[0]}" if len(keys) == 1 else f"delete {len(keys)} keys"
     found = (getattr(command, name, None) for name in ("path", "source", "target"))
     template = _DESCRIPTIONS.get(type(command), str(command.__struct_config__.tag))
     return [path for path in found if path], template.format(command)

@@ -19,6 +19,7 @@ from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.service.context import ConsensusPort
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
+from raftfs.server.state.keys.deletion import tree_removal
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 
 _ALL_TOKENS: Final = "tokens"
@@ -54,6 +55,8 @@ def scope_of(command: c.Command) -> Scope | None:
 
 
 def operations_of(command: c.Command) -> Iterable[c.Command]:
+    if isinstance(command, c.DeleteKeys):  # for its other steps, the state machine protects the settings
+        return [tree_removal(key) for key in command.keys if key.recursive]
     return command.operations if isinstance(command, c.Transaction) else (command,)
 
 

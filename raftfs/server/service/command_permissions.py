@@ -12,6 +12,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import buckets, paths, permissions
+from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.errors import Forbidden
 from raftfs.server.service import required_actions
@@ -152,6 +153,11 @@ class CommandAuthorizer:
 
     def _permissions_for_versions_and_settings(self, command: Command) -> Iterator[_Permission]:
         match command:
+            case commands.DeleteKeys(keys=[_, *_]):
+                for key in command.keys:
+                    yield from self._permissions_to_delete_key(key)
+            case commands.PutDirectoryKey():
+                yield from self._permissions_to_put_directory_key(command)
             case commands.Forget(as_replicator=False):
                 yield "delete-versions", command.path
                 self._reject_if_standby(command.path, FORGET_ADVICE)
@@ -177,6 +183,27 @@ class CommandAuthorizer:
                 yield "admin", paths.split(command.path)[0]
             case _:
                 yield from self._permissions_outside_the_tree(command)
+
+    def _permissions_to_delete_key(self, key: commands.KeyDeletion) -> Iterator[_Permission]:
+        needs: list[Need] = ["delete" if key.version_id is None else "delete-versions"]
+        if key.condition is not None and key.version_id is None:  # the result reveals the attributes
+            needs.append(required_actions.STAT)
+        for needed in needs:
+            if key.is_directory:
+                yield from self._permissions_for_directory(needed, key.path)
+            else:
+                yield needed, key.path
+        if key.may_lift_quota:
+            yield "admin", paths.split(key.path)[0]
+        if key.version_id is not None:
+            self._reject_if_standby(key.path, FORGET_ADVICE)
+
+    def _permissions_to_put_directory_key(self, command: commands.PutDirectoryKey) -> Iterator[_Permission]:
+        yield from self._permissions_for_directory("put,tag" if TAGS_KEY in command.metadata else "put", command.path)
+        if command.condition is not None:
+            yield from self._permissions_for_directory(required_actions.STAT, command.path)
+        if command.public:
+            yield required_actions.to_publish(lists=False), command.path
 
     def _permissions_outside_the_tree(self, command: Command) -> Iterator[_Permission]:
         """Yield the permissions for leases, file locks, shares, snapshots and tokens, and for all unlisted commands."""

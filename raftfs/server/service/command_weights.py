@@ -12,6 +12,7 @@ from raftfs import limits
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import Weight
+from raftfs.server.state.keys.deletion import is_heavy_deletion, is_light_deletion
 
 HEAVY: Final = limits.BATCH_WEIGHT_POINTS_MAX
 MODERATE: Final = 1
@@ -26,6 +27,10 @@ def weight_of(command: c.Command, reader: Reader) -> int:
         if len(weighed) > _SMALL_TRANSACTION_OPERATIONS_MAX:
             return HEAVY
         return min(HEAVY, sum(weight_of(one, reader) for one in weighed))
+    if type(command) is c.DeleteKeys:
+        if is_light_deletion(command):
+            return 0
+        return HEAVY if any(map(is_heavy_deletion, command.keys)) else min(HEAVY, MODERATE * len(command.keys))
     if type(command) is c.Copy:
         source = reader.stat(command.source)
         return HEAVY if source is not None and source.is_directory else 0

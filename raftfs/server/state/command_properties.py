@@ -21,6 +21,7 @@ class Weight(Enum):
     MODERATE = auto()  # usually quick, and so frequent that one entry each would cost throughput
     HEAVY = auto()  # shares its entry only with light commands
     BY_SOURCE = auto()  # heavy if its source is a directory, and otherwise light
+    BY_KEYS = auto()  # light for one current object, and otherwise moderate for each key
 
 
 class Space(Enum):

@@ -15,7 +15,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.http import header_names
-from raftfs.common.http.request import Request
+from raftfs.common.http.request import AuditedItem, Request
 from raftfs.common.http.response import Response
 from raftfs.errors import Forbidden, Unauthorized
 
@@ -37,6 +37,10 @@ def log_request(request: Request, response: Response) -> None:
         return
     is_sensitive = request.write or request.reveals_secrets or (is_share_link and request.subject)
     if not (is_sensitive or response.status in _REJECTED_STATUSES):
+        return
+    if request.audited_items:
+        for item in request.audited_items:
+            _write_record(request, _item_fields(item))
         return
     headers, client, paths = response.headers, request.client, list(request.client.touched)
     if not paths and not request.subject and not is_share_link:  # a share link's path contains its secret
@@ -67,6 +71,13 @@ def log_gateway_denial(
         "reason": reason or None,
     }
     _write_record(request, details)
+
+
+def _item_fields(item: AuditedItem) -> dict[str, object]:
+    error = item.error
+    if error is None:
+        return {"paths": [item.path], "status": 200, "revision": str(item.revision)}
+    return {"paths": [item.path], "status": error.status, "error": error.code, "outcome": error.outcome}
 
 
 def _permission_fields(request: Request) -> dict[str, list[str]]:

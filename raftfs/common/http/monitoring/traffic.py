@@ -22,6 +22,8 @@ _COUNTED_ROUTES: Final = frozenset(
         "copy",
         "undelete",
         "forget",
+        "delete-keys",
+        "directory-keys",
         "transactions",
     }
 )

@@ -168,6 +168,9 @@ class BucketRoutes(RouteGroup):
         command = Remove(path, "directory", recursive=is_forced)
         self.service.access.authorize(command)
         await self.service.proposer.read_barrier_as_leader(write)
+        position = self.service.reader.applied_position()
+        if not is_forced and position.format >= Since.KEY_COMMANDS:  # the search for versions takes many reads
+            command = Remove(path, "directory", unchanged_since=position.revision)
         if not is_forced and await self._has_versions(path, request):
             raise errors.DirectoryNotEmpty(f"the bucket {path[1:]} has files or versions", outcome="not_applied")
         await self.service.proposer.write(command, write)

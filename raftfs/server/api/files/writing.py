@@ -63,9 +63,19 @@ from raftfs.server.service.authorization import has_role
 from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.service.caller import Caller, current_caller
 from raftfs.server.service.files.bucket_compatibility import from_older_gateway
+from raftfs.server.service.files.key_deletion import outcomes_of
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.proposals import raise_if_rejected
-from raftfs.server.state.commands import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
+from raftfs.server.state.commands import (
+    Append,
+    Code,
+    CommitFile,
+    DeleteKeys,
+    KeyDeletion,
+    MakeDirectory,
+    Result,
+    SetMetadata,
+)
 
 ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRITE_HEADERS)
 ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", models.Entry, WRITE_HEADERS)
@@ -96,6 +106,9 @@ _ACL: Final = Parameter(
 )
 _IF_ETAG: Final = Parameter(
     "if_etag", "S3's `If-Match`: the file must exist, and have one of these S3 ETags. Requires data format 8."
+)
+_DELETE_AS_KEY: Final = Parameter(
+    "as_key", "Delete the file as `POST /v1/delete-keys` does. This excludes `If-Match`.", AS_KEY.schema
 )
 _PART_STORED: Final = ResponseSpec(
     "The partial upload is stored durably.",
@@ -163,10 +176,15 @@ class WriteRoutes(RouteGroup):
             return problem_response(error, write=True, status=412)
 
     @json_write_endpoint(
-        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
-        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
+        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK, _DELETE_AS_KEY), headers=_CONDITION_HEADERS,
+        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.BucketNotFound),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
+        if request.query.get("as_key"):
+            must_exist, _ = _parse_if_match_only(request)
+            path = normalize(request.path)
+            applied = await self.service.proposer.write(delete_key_command(path, must_exist), write)
+            return Response(status=204, headers=key_deleted_headers(self.service, path, applied))
         result = await self._remove_file_or_directory(request, "file", write)
         headers = file_deleted_headers(self.service, normalize(request.path), result, current_caller())
         return Response(status=204, headers=headers)
@@ -317,9 +335,23 @@ def _without_unreadable_metadata(result: Result) -> Result:
     return replace(result, stat=replace(result.stat, metadata={}))
 
 
+def delete_key_command(path: str, has_if_match: bool) -> DeleteKeys:
+    if has_if_match:
+        raise InvalidRequest("If-Match is not supported with as_key; send a condition to /v1/delete-keys")
+    return DeleteKeys([KeyDeletion(path)])
+
+
+def key_deleted_headers(service: Service, path: str, result: Result) -> dict[str, str]:
+    """Return the response headers for a ``delete_key_command``, or raise the error of its key."""
+    (outcome,) = outcomes_of(result)
+    if outcome.error is not None:
+        raise outcome.error
+    return revision_headers(result) | bucket_headers(service.bucket_cache, path, outcome.version_id)
+
+
 def file_deleted_headers(service: Service, path: str, result: Result, caller: Caller) -> dict[str, str]:
     """Return the response headers for a file's deletion. They report whether the parent directory is now empty, which
-    saves the S3 gateway a listing."""
+    saves a listing for the S3 gateway's ``legacy`` package, and for gateways up to release 0.4.1."""
     headers = revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
     parent = split(path)[0]
     if caller.has_role(("list", "delete"), parent, is_directory=True):

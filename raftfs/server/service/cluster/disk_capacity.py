@@ -52,6 +52,8 @@ def needs_free_space(command: Command) -> bool:
 def _is_deletion(command: Command) -> bool:
     if isinstance(command, commands.Transaction):
         return any(map(_is_deletion, command.operations))
+    if isinstance(command, commands.DeleteKeys):  # deleting a version frees space
+        return any(key.version_id is None for key in command.keys)
     if isinstance(command, commands.Expire):
         return bool(command.files)
     return command.properties.space is Space.RESERVE

@@ -313,11 +313,19 @@ class FileTree:
             require_revision_matches(command.path, present, command.if_match)
         if present.is_directory and not command.recursive and not namespace.is_directory_empty(self.db, present.inode):
             raise Rejected(Code.NOT_EMPTY, f"directory {command.path} is not empty")
+        if present.is_directory and command.unchanged_since is not None:
+            self._require_unchanged_names(command.path, resolved, command.unchanged_since)
         revision = self.meta.allocate_revision()
         self.unlink_entry(resolved, revision)
         if self.meta.format >= Since.REMOVALS:
             record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
+
+    def _require_unchanged_names(self, path: str, resolved: ResolvedPath, since: int) -> None:
+        query = "SELECT inode, rev_from FROM dirent WHERE parent = ? AND name = ?"
+        inode, named_at = self.db.execute(query, (resolved.chain[-1], resolved.name)).fetchone()
+        if max(named_at, self.directory_times.last_revision(inode)) > since:
+            raise Rejected(Code.NOT_EMPTY, f"directory {path} has been written to since revision {since}")
 
     def _try_remove_file_fast(self, command: Remove) -> Result | None:
         """Delete a file with buffered statements: the fast path of ``remove``. Return None in all other cases."""
@@ -413,6 +421,11 @@ class FileTree:
             inode = namespace.lookup_inode(self.db, chain[-1], name)
             present = None if inode is None else namespace.current_version(self.db, inode)
         return ResolvedPath(chain, missing, name, present)
+
+    def parent_chain(self, path: str) -> tuple[int, ...]:
+        """Return the inodes from the root to the parent of a path, which must exist."""
+        parent, _ = paths.split(path)
+        return self._chain_cache.get(parent) or self._resolve_existing_ancestors(parent)[0]
 
     def _resolve_existing_ancestors(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
         """Return the inodes from the root to the deepest existing directory on this path, and the missing names."""

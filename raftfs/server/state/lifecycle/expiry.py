@@ -22,9 +22,10 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.keys.implicit_directories import ImplicitDirectories
 from raftfs.server.state.lifecycle.purges import record_purge
 from raftfs.server.state.lifecycle.selection import Selection
-from raftfs.server.state.lifecycle.table import LifecycleTable, lifecycle_version, load_lifecycle
+from raftfs.server.state.lifecycle.table import LifecycleTable, load_lifecycle
 from raftfs.server.state.lifecycle_records import Lifecycle
 from raftfs.server.state.queries.path_history import VersionSpan
 from raftfs.server.state.queries.removed_names import RemovedName
@@ -73,7 +74,7 @@ class Expirer:
         self.purging_author = LIFECYCLE
         if done:
             self._record_purges(lifecycle, command.histories)
-        done += self._remove_files(files, selection)
+        done += self._remove_files(files)
         if command.totals is not None:
             self._table.finish_pass(lifecycle, command.totals)
         return Result(Code.OK, meta.revision, pruned=finished, operations=done)
@@ -99,7 +100,7 @@ class Expirer:
                 due.append((file.path, authors.get(rule.id, LIFECYCLE)))
         return due
 
-    def _remove_files(self, files: Sequence[tuple[str, Author]], selection: Selection) -> list[AppliedOperation]:
+    def _remove_files(self, files: Sequence[tuple[str, Author]]) -> list[AppliedOperation]:
         self._rows.prefetcher.expect_paths(path for path, _ in files)
         removed = []
         parents = dict[str, Author]()
@@ -109,9 +110,11 @@ class Expirer:
                 parents[paths.split(path)[0]] = author
         self._rows.flush()
         budget = self._meta.rules.copy_entries_max  # names to look up; only absurdly deep paths use it up
+        implicit = ImplicitDirectories(self._tree)
         for parent in sorted(parents, reverse=True):
             for directory in (parent, *paths.ancestors(parent)):
-                if budget <= 0 or not self._is_disposable(directory, selection):
+                found = namespace.find(self._db, directory) if budget > 0 else None
+                if found is None or not implicit.is_disposable(directory, found):
                     break
                 budget -= directory.count("/")
                 self._remove(Remove(directory, "directory"), parents[parent])
@@ -122,21 +125,6 @@ class Expirer:
         if stat is not None:
             self.authors_of_changes.append(author)
         return stat
-
-    def _is_disposable(self, path: str, selection: Selection) -> bool:
-        """Return True for an empty directory with no settings of its own, which S3 clients would see as a key. A
-        top-level directory is a bucket to them."""
-        found = namespace.find(self._db, path) if path.count("/") > 1 else None
-        return (
-            found is not None
-            and found.metadata is None
-            and namespace.is_directory_empty(self._db, found.inode)
-            and not lifecycle_version(self._db, path)
-            and not self._db.execute("SELECT 1 FROM lock_configuration WHERE path = ?", (path,)).fetchone()
-            and not self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone()
-            and path not in self._tree.history_policies.by_path
-            and not selection.is_replicated(path)
-        )
 
     def _delete_versions(self, histories: Sequence[str], selection: Selection) -> tuple[list[AppliedOperation], int]:
         """Delete a bounded number of versions. Return them, and the number of leading paths that have no more."""

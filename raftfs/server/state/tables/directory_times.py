@@ -64,6 +64,13 @@ class DirectoryTimes:
         if self._meta.format >= Since.DIRECTORY_TIMES:
             self._changes[directory] = self._meta.revision, time_ms or self._meta.clock_ms
 
+    def last_revision(self, directory: int) -> int:
+        """Like ``names_revision``, including the changes that are not flushed yet."""
+        if directory not in self._changes:
+            return names_revision(self._db, directory)
+        revision, _ = self._changes[directory]
+        return revision
+
     def discard(self) -> None:
         self._changes.clear()
 
