@@ -22,7 +22,7 @@ FORMATTED_TEXTS = (
 FILE_ROUTES = "files|dirs|rename|copy|compose|transactions|history/|undelete|forget|public|uploads|archive|bookmark"
 OTHER_ROUTES = (
     "buckets|quotas|history-|object-lock|retention|legal-hold|version-tags|snapshots|changes|undo|tokens|users|"
-    "service-accounts|session|people|shares|leases|locks|cluster/cors"
+    "service-accounts|session|people|shares|leases|locks|cluster/cors|delete-keys|directory-keys"
 )
 BEYOND_A_SCHEMA = re.compile(
     "|".join(
@@ -30,7 +30,7 @@ BEYOND_A_SCHEMA = re.compile(
             # It depends on the cluster's state.
             r"9223372036854775807|the cursor|object lock is not enabled|the root directory|/ cannot be",
             r"cannot be enabled for /|/ is not a bucket|into itself|is outside /|revision is 0|once it is configured",
-            r"has no stored token",
+            r"is not inside a bucket|has no stored token",
             # A string holds a document of its own.
             r"the policy cannot be parsed",
             # It depends on another parameter or field.

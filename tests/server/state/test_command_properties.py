@@ -63,6 +63,8 @@ def test_object_lock_guards_every_command_that_changes_files(machine):
     assert changing - machine._object_lock.checks().keys() == {
         c.MakeDirectory,  # replaces nothing
         c.ImportDirectory,
+        c.DeleteKeys,  # these two consist of guarded steps
+        c.PutDirectoryKey,
         c.ConfigureBucket,  # becomes a guarded SetMetadata
         c.ImportRemoval,  # becomes a guarded Remove
         c.ImportDeleteMarker,  # the importer checks these against the locks

@@ -56,7 +56,7 @@ def test_long_random_history_matches_the_reference_model(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", quick_first(1, range(SEED_COUNT)))
-def test_lifecycle_rules_match_the_reference_model(seed: int) -> None:
+def test_lifecycle_rules_and_keys_match_the_reference_model(seed: int) -> None:
     run_random_history(Comparison, seed, has_rules=True)
 
 

@@ -49,8 +49,11 @@ def mostly_plain_entries(seed: int, count: int) -> list[CommittedEntry]:
             others = [c.Remove("/plain/new", recursive=True), c.Prune(), c.SetQuota("/quota", rng.choice([None, 2]))]
             return rng.choice([*others, c.Rename(path, "/plain/0", replace=True), c.Remove(directory, "file")])
         if rng.random() < 0.4:
-            return c.Remove(path, "file")
+            key = c.KeyDeletion(rng.choice([path, path, f"{path}/below"]))
+            return rng.choice([c.Remove(path, "file"), c.DeleteKeys([key])])
         data = rng.randbytes(rng.choice([0, 9, 600]))
+        if rng.random() < 0.1:
+            return c.CommitFile(f"{path}/below", len(data), data=data, as_key=True)
         return c.CommitFile(path, len(data), data=data, parents=True, if_absent=rng.random() < 0.1)
 
     def envelope(number: int) -> bytes:

@@ -225,6 +225,11 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/forget", nobody, 200, {"path": "/zqReplicatedPath/f", "revisions": [1]}),
         Row("/v1/forget", ADMIN, 200, {"path": "/zqReplicatedPath/f", "revisions": [1], "as_replicator": True}),
     ],
+    ("delete-keys", "POST"): [
+        Row("/v1/delete-keys", WRITE, 200, {"keys": [{"path": "/team/w/<n>"}]}),
+        Row("/v1/delete-keys", WRITE, 200, {"keys": [{"path": "/team/f", "version_id": "1"}]}),
+    ],
+    ("directory-keys", "POST"): [Row("/v1/directory-keys", WRITE, 200, {"path": "/team/w/<n>", "metadata": {}})],
     ("version-tags", "POST"): [Row("/v1/version-tags", WRITE, 404, {"path": "/team/f", "version_id": "1", "tags": {}})],
     ("changes", "GET"): [Row("/v1/changes?author=root:root&since=0", ADMIN)],
     ("undo", "POST"): [Row("/v1/undo", ADMIN, 200, {"author": "root:root", "since": 0, "until": 0})],

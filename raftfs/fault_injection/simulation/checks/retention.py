@@ -19,7 +19,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import RaftfsError
+from raftfs.errors import Pruned, RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
@@ -28,6 +28,7 @@ from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, Retention
 from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.tables.patches import apply_patches, read_content
+from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 from raftfs.server.state.versioning.importing import leaves_tree_unchanged
 
 DAY_MS: Final = 86_400_000
@@ -86,6 +87,8 @@ class RetentionChecker:
         for one in operations:
             self._follow_configuration(one)
         self._follow_locks(command, result, envelope.token)
+        if isinstance(command, c.DeleteKeys):
+            self._follow_key_deletions(command, result, envelope.token)
         if result.revision not in self._trees:
             self._follow_tree([one for one in operations if not leaves_tree_unchanged(one)], result.revision)
         self._follow_imports(command, result)
@@ -152,6 +155,18 @@ class RetentionChecker:
                     found = self.promises.get((command.path, version.stat.contents_revision))
                     if found is not None and not found.legal_hold:
                         self._bypass(found, command, token)
+
+    def _follow_key_deletions(self, command: c.DeleteKeys, result: c.Result, token: int) -> None:
+        for key, done in zip(command.keys, result.operations, strict=False):
+            forget = c.Forget(key.path, [done.revision], bypass_governance=command.bypass_governance)
+            self._follow_locks(forget, c.Result(c.Code.OK, result.revision), token)
+        remaining = self.reader.run_query(load_object_lock_configurations)
+        for top in self._defaults.keys() - {one.path for one in remaining}:
+            if any(key.is_directory and paths.is_inside(top, key.path) for key in command.keys):
+                del self._defaults[top]
+        for revision in range(max(self._trees, default=0) + 1, result.revision):  # a snapshot can name any step
+            with suppress(Pruned):
+                self._trees[revision] = _list_files(self.reader, revision)
 
     def _follow_imports(self, command: c.Command, result: c.Result) -> None:
         done: Sequence[tuple[c.Command, int]]
@@ -410,7 +425,7 @@ def _requested_lock(operations: Sequence[c.Command], path: str) -> ObjectLock | 
     lock that version, or if that depends on the intermediate states of a transaction."""
     writes = [one.file if isinstance(one, c.WrappedWrite) else one for one in operations]
     match last := next((one for one in reversed(writes) if not isinstance(one, c.SetMetadata | c.SetPublic)), None):
-        case c.Forget():
+        case c.Forget() | c.DeleteKeys():
             return None
         case c.CommitFile() | c.Append() if last.path == path:
             return last.lock or ObjectLock()

@@ -1,7 +1,7 @@
 """Checks version IDs, history policies and bucket settings, whatever commands are applied.
 
 - A version ID never names other bytes.
-- Under an unlimited history policy, a version stays readable until a ``Forget`` or an ``Expire`` reports its deletion.
+- Under an unlimited history policy, a version stays readable until a command reports its deletion.
 - A bucket's setting changes only by a ``ConfigureBucket`` that names it, by object lock, or by a replicator.
 - An import of noncurrent entries leaves the files unchanged. The export of versions has whatever must stay, in order.
 - The invariants of the tables hold after every command, even a rejected one.
@@ -55,7 +55,7 @@ class VersionChecker:
         if result.code >= c.Code.NOT_FOUND or result.replayed:
             return
         command = envelope.command
-        if isinstance(command, c.Forget | c.Expire):
+        if isinstance(command, c.Forget | c.Expire | c.DeleteKeys):
             deleted = {self._origins.get(one.revision) for one in result.operations}
             self._kept = {key: stat for key, stat in self._kept.items() if stat.contents_revision not in deleted}
         self._check_import(command)

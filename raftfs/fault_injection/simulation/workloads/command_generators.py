@@ -182,7 +182,7 @@ class CommandSource:
             path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
             if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
             public=self.is_new_option_set(), in_place=self.is_new_option_set(), private=self.is_new_option_set(),
-            imported=self.imported(path) if self.is_new_option_set() else None,
+            imported=self.imported(path) if self.is_new_option_set() else None, as_key=self.is_new_option_set(),
         )  # fmt: skip
 
     def past_ms(self) -> int:
@@ -279,7 +279,8 @@ def _patch_file(s: CommandSource) -> c.PatchFile:
 
 def _remove(s: CommandSource) -> c.Remove:
     path = s.two_paths()[0]
-    return c.Remove(path, s.rarely("file") or "any", s.often(), s.if_match(path))
+    unchanged_since = s.pick(0, s.reader.revision()) if s.is_new_option_set() else None
+    return c.Remove(path, s.rarely("file") or "any", s.often(), s.if_match(path), unchanged_since)
 
 
 def _rename(s: CommandSource) -> c.Rename:
@@ -457,6 +458,26 @@ def _forget(s: CommandSource) -> c.Forget:
     revisions = s.history(path := s.file())
     chosen = s.pick(revisions, revisions[:1], revisions[:2], [s.pick(*revisions)])
     return c.Forget(path, chosen, s.if_match(path), not s.often(), s.pick(False, True))
+
+
+def _delete_keys(s: CommandSource) -> c.DeleteKeys:
+    keys = []
+    for _ in range(s.rng.randint(1, 3)):
+        path = s.pick(s.stat().path, s.file_with_versions())
+        condition = s.rarely(c.ObjectCondition(etags=[s.pick("*", "other")]))
+        current = c.KeyDeletion(path, condition=condition, if_unversioned=not s.often())
+        versions = [c.KeyDeletion(path, False, s.version_id(path), condition, gaps=[(0, 0)]) for _ in range(2)]
+        directory = c.KeyDeletion(s.directory(), True, recursive=not s.often(), may_lift_quota=s.often())
+        keys += s.pick([current], versions, [directory])
+    return c.DeleteKeys(keys, bypass_governance=s.pick(False, True))
+
+
+def _put_directory_key(s: CommandSource) -> c.PutDirectoryKey:
+    command = c.PutDirectoryKey(s.directory(), {"key": s.name()}, public=s.pick(False, True))
+    present = s.reader.stat(command.path)
+    if present is None:
+        return replace(command, if_absent=s.often())
+    return s.pick(command, replace(command, if_match=present.revision, condition=c.ObjectCondition(etags=["*"])))
 
 
 def _upload_copy(s: CommandSource) -> Script:
@@ -751,6 +772,8 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.CompactAppends: _compact_appends,
     c.CompactPatches: _compact_patches,
     c.Forget: _forget,
+    c.DeleteKeys: _delete_keys,
+    c.PutDirectoryKey: _put_directory_key,
     c.TruncateContent: _truncate_content,
     c.ReplaceChunk: _replace_chunk,
     c.Erase: _erase,
@@ -811,6 +834,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     ),
 }
 _WEIGHTS: Final[dict[type, int]] = {
+    c.DeleteKeys: 5,
     **dict.fromkeys(get_args(c.Operation), 5),
     **dict.fromkeys((c.SetRetention, c.SetLegalHold, c.Expire, c.SetSettings, c.SnapshotCreate, c.TruncateContent), 4),
     **dict.fromkeys((c.CommitFile, c.Append, c.Forget, c.Prune, c.Transaction), 12),

@@ -54,6 +54,12 @@ def test_listener_gets_the_matching_changes_of_all_interfaces(endpoint: Endpoint
         marker = s3.delete_object(Bucket=bucket, Key="a/b/v.txt")["VersionId"]
         assert take(records, 2, "versionId") == [(PUT, "a/b/v.txt", version), (MARKER, "a/b/v.txt", marker)]
 
+        # Each of these deletions also removes a directory.
+        version = s3.put_object(Bucket=bucket, Key="a/b/c/v.txt")["VersionId"]
+        objects = [{"Key": "a/b/c/v.txt", "VersionId": version}, {"Key": "a/b/d/missing.txt"}]
+        s3.delete_objects(Bucket=bucket, Delete={"Objects": objects})
+        assert take(records, 3) == [(PUT, "a/b/c/v.txt"), (DELETE, "a/b/c/v.txt"), (MARKER, "a/b/d/missing.txt")]
+
 
 def test_listener_for_all_buckets_sees_them_come_and_go(endpoint: Endpoint, s3: Any) -> None:
     with listening(endpoint, None, CREATED, "s3:BucketCreated:*", "s3:BucketRemoved:*") as records:

@@ -482,7 +482,9 @@ class Comparison(RuleBasedStateMachine):
         snapshot = result.snapshot and (result.snapshot.name, result.snapshot.revision, result.snapshot.expires_at_ms)
         assert snapshot == expected.snapshot, (result, expected)
         for done, one in zip(result.operations, expected.done, strict=True):
-            assert one.node is not None
+            if one.node is None:  # the deletion of a key
+                assert done.code is one.code
+                continue
             assert (done.code, done.is_directory, done.size, done.revision) == (
                 one.code, one.node.is_directory, one.node.size, one.node.revision
             )  # fmt: skip

@@ -29,7 +29,7 @@ def _arrival(model: Model, names: Names) -> int:
     return revision
 
 
-def _in_effect(model: Model, names: Names) -> ModelLifecycle | None:
+def in_effect(model: Model, names: Names) -> ModelLifecycle | None:
     found = model.lifecycles.get(names)
     return found if found and names in model.tree and _arrival(model, names) <= found.since else None
 
@@ -38,7 +38,7 @@ def set_lifecycle(model: Model, command: SetLifecycle) -> Expected:
     names, (rule,) = split(command.path), command.rules
     if names not in model.tree or not model.tree[names].is_directory:
         raise ModelRejection(Code.NOT_A_DIRECTORY if names in model.tree else Code.NOT_FOUND)
-    present = _in_effect(model, names)
+    present = in_effect(model, names)
     if present is None or present.rule != rule:
         if (rule.noncurrent_s or 0) > model.settings.get("history_age_s", HISTORY_AGE_S_DEFAULT):
             raise ModelRejection(Code.INVALID)
@@ -50,7 +50,7 @@ def set_lifecycle(model: Model, command: SetLifecycle) -> Expected:
 def expire(model: Model, command: Expire) -> Expected:
     """Model an ``Expire`` that has either files or one history."""
     top = split(command.path)
-    lifecycle = _in_effect(model, top)
+    lifecycle = in_effect(model, top)
     if lifecycle is None or lifecycle.version != command.version:
         raise ModelRejection(Code.PRECONDITION_FAILED)
 
@@ -68,7 +68,7 @@ def expire(model: Model, command: Expire) -> Expected:
     ]
     done = tuple(model.remove(Remove(path)) for path in due)
     for parent in sorted({path.rpartition("/")[0] for path in due}, reverse=True):
-        while _is_disposable(model, split(parent or "/")):
+        while is_disposable(model, split(parent or "/")):
             model.remove(Remove(parent))
             parent = parent.rpartition("/")[0]
     return Expected(Code.OK, model.revision, done=done)
@@ -82,9 +82,9 @@ def _has_expired(model: Model, names: Names, revision: int, lifecycle: ModelLife
     return start_ms + lifecycle.rule.expire_s * 1000 <= model.now_ms
 
 
-def _is_disposable(model: Model, names: Names) -> bool:
+def is_disposable(model: Model, names: Names) -> bool:
     node = model.tree.get(names) if len(names) > 1 else None
-    if node is None or node.metadata or _in_effect(model, names) or any(path[:-1] == names for path in model.tree):
+    if node is None or node.metadata or in_effect(model, names) or any(path[:-1] == names for path in model.tree):
         return False
     return model.quotas.get(node.identity, (None, None)) == (None, None)
 

@@ -25,11 +25,13 @@ from raftfs.server.state.commands import (
     CompleteMultipart,
     Copy,
     CopyVersion,
+    DeleteKeys,
     Envelope,
     Expire,
     Forget,
     MakeDirectory,
     ObjectCondition,
+    PutDirectoryKey,
     Remove,
     Rename,
     Result,
@@ -47,7 +49,7 @@ from raftfs.server.state.commands import (
     UploadCopy,
     UploadExpire,
 )
-from tests.server.state.reference_model import entries, lifecycle
+from tests.server.state.reference_model import entries, keys, lifecycle
 from tests.server.state.reference_model import history as history_model
 from tests.server.state.reference_model.entries import (
     Content,
@@ -123,7 +125,11 @@ class Model:
             expected = self.execute(envelope.command)
         except ModelRejection as refuse:
             expected = Expected(refuse.code, self.revision, upload=refuse.upload)
-        self.jumps.append(range(before + 1, self.revision + 1))
+        revisions = range(before + 1, self.revision + 1)
+        if isinstance(envelope.command, DeleteKeys):  # each step is in the history by itself
+            self.jumps += [range(revision, revision + 1) for revision in revisions]
+        else:
+            self.jumps.append(revisions)
         if key is not None and expected.code not in (
             Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED
         ):  # fmt: skip
@@ -140,6 +146,8 @@ class Model:
             Append: self.append,
             CompactAppends: self.compact_appends,
             Remove: self.remove,
+            DeleteKeys: lambda command: keys.delete_keys(self, command),
+            PutDirectoryKey: lambda command: keys.put_directory_key(self, command),
             Rename: self.rename,
             Copy: self.copy,
             SetMetadata: self.set_metadata,
@@ -274,7 +282,9 @@ class Model:
         names = split(command.path)
         if not names:
             raise ModelRejection(Code.IS_A_DIRECTORY)
-        self.check_parent(names, command.parents)
+        if command.as_key:
+            keys.require_bucket(self, names)
+        self.check_parent(names, command.parents or command.as_key)
         old = self.tree.get(names)
         if old is not None and old.is_directory:
             raise ModelRejection(Code.IS_A_DIRECTORY)

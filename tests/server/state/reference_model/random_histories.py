@@ -12,9 +12,12 @@ from raftfs.server.state.commands import (
     Command,
     CommitFile,
     Copy,
+    DeleteKeys,
     Expire,
+    KeyDeletion,
     MakeDirectory,
     Operation,
+    PutDirectoryKey,
     Remove,
     Rename,
     SetLifecycle,
@@ -102,6 +105,15 @@ def apply_lifecycle_rules(run: Comparison, rng: random.Random) -> None:
     run.apply_command(Expire(path, version, rng.sample(files, min(3, len(files)))))
 
 
+def change_keys(run: Comparison, rng: random.Random) -> None:
+    run.apply_command(CommitFile(random_path(rng) + rng.choice(["", "/key"]), 1, b"x", as_key=True))
+    run.apply_command(PutDirectoryKey(random_path(rng), {rng.choice("kl"): "v"}, if_absent=rng.random() < 0.2))
+    paths = [random_path(rng), *(existing_path(run, rng) for _ in range(3))]
+    run.apply_command(
+        DeleteKeys([KeyDeletion(one, rng.random() < 0.4, may_lift_quota=rng.random() < 0.5) for one in paths])
+    )
+
+
 def draw_weighted(makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
     (make,) = rng.choices([make for _, make in makers], [weight for weight, _ in makers])
     return make()
@@ -130,6 +142,7 @@ def _run_steps(run: Comparison, rng: random.Random, *, has_rules: bool) -> None:
             run.forget(rng.randrange(99), rng.randrange(99), rng.randint(1, 4))
         if has_rules and rng.random() < 0.15:
             apply_lifecycle_rules(run, rng)
+            change_keys(run, rng)  # both remove the directories that they leave empty
         run.apply_command(random_command(run, rng), rng.choice(["k1", "k2", "k3"]) if rng.random() < 0.1 else None)
         if rng.random() < 0.3:
             run.prune(rng.choice([0, 50_000, 400_000]), whole=rng.random() < 0.3)

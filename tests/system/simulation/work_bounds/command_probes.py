@@ -47,6 +47,7 @@ def probe_commands(store: MeteredStore) -> None:
     _probe_standby(store)
     _probe_lifecycle(store)
     _probe_expendable_history(store)
+    _probe_keys(store)
     _probe_forgotten_files(store)
     _probe_skipped_rows(store)
     _probe_reused_names(store)
@@ -276,6 +277,18 @@ def _probe_expendable_history(store: MeteredStore) -> None:
         store.add([c.Prune()])
     found = find_oldest_candidates(store.reader, None, 2 * store.size)
     assert store.probe(c.PruneExpendable([found[0].version, found[-1].version])).pruned == 2
+
+
+def _probe_keys(store: MeteredStore) -> None:
+    count = min(store.size, 1000)
+    store.add(put(f"/keys/{number}/key") for number in range(count))
+    store.probe(c.PutDirectoryKey("/keys/new/directory", {"key": "value"}))
+    store.probe(c.DeleteKeys([c.KeyDeletion("/keys/new/directory", is_directory=True)]), "of a directory")
+    store.probe(c.DeleteKeys([c.KeyDeletion("/bucket/marked")]), "of a missing key")
+    objects = [c.KeyDeletion(f"/keys/{number}/key") for number in range(9)]
+    assert len(store.probe(c.DeleteKeys(objects), "of objects").operations) < len(objects)
+    oldest = c.KeyDeletion("/locked/hot", version_id=_versions(store, "/locked/hot")[-1].version_id)
+    assert len(store.probe(c.DeleteKeys([oldest, *objects], bypass_governance=True), "of a version").operations) == 1
 
 
 def _probe_forgotten_files(store: MeteredStore) -> None:

@@ -1,0 +1,98 @@
+"""Deletes leave no key that nobody has written, and look the same before and after the switch to data format 8."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import AsyncClient, Client
+from raftfs.client.options import Options
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
+from raftfs.interfaces.s3.server import S3Config, S3Server
+from raftfs.server.state.commands import SwitchFormat
+from tests.interfaces.s3.conftest import Endpoint
+from tests.interfaces.s3.operations.versioned_buckets import set_versioning
+from tests.support.s3_errors import error_code
+
+
+def listed(s3: Any, bucket: str) -> list[str]:
+    return [one["Key"] for one in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+
+
+def delete_all(s3: Any, bucket: str, *keys: str) -> Any:
+    return s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in keys]})
+
+
+def test_confined_key_leaves_no_directory_and_creates_no_bucket(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    confined = endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"writer:/{bucket}/a/b"], s3=True))
+    confined.put_object(Bucket=bucket, Key="a/b/k")
+    confined.delete_object(Bucket=bucket, Key="a/b/k")
+    s3.delete_bucket(Bucket=bucket)
+    for key, body in (("a/b/k", b""), ("a/b/k", bytes(100_000)), ("a/b/k", bytes(5_000_000)), ("a/b/d/", b"")):
+        assert error_code(confined.put_object, Bucket=bucket, Key=key, Body=body) == "NoSuchBucket"
+    assert not endpoint.fs.exists(f"/{bucket}")
+
+
+def test_each_key_of_a_split_request_has_its_result_and_its_audit_record(
+    endpoint: Endpoint, s3: Any, bucket: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    confined = endpoint.client(bucket, endpoint.fs.admin.tokens.create(bucket, [f"delete:/{bucket}/mine"], s3=True))
+    deep = "d/" * 450  # exceeds both the size of one request and the work of one command
+    keys = [f"{owner}/{deep}{number}" for number in range(150) for owner in ("mine", "theirs")] + ["mine/k", "theirs/k"]
+    for key in keys[-2:]:
+        s3.put_object(Bucket=bucket, Key=key)
+    caplog.set_level(logging.INFO, logger="raftfs.audit")
+    caplog.clear()
+    response = delete_all(confined, bucket, *keys)
+    assert [one["Key"] for one in response["Deleted"]] == keys[::2]
+    assert [(one["Key"], one["Code"]) for one in response["Errors"]] == [(key, "AccessDenied") for key in keys[1::2]]
+    assert listed(s3, bucket) == ["theirs/k"]
+    records = [one.audit for one in caplog.records if one.name == "raftfs.audit" and one.audit.get("caller") == bucket]
+    expected = [([f"/{bucket}/{key}"], 200 if key.startswith("mine") else 403) for key in keys]
+    assert [(one["paths"], one["status"]) for one in records] == expected
+
+
+def use_keys(s3: Any) -> None:
+    bucket = "keys"
+    assert error_code(s3.put_object, Bucket=bucket, Key="a/k") == "NoSuchBucket"
+    assert error_code(s3.delete_object, Bucket=bucket, Key="a/k") == "NoSuchBucket"
+    assert error_code(lambda: delete_all(s3, bucket, "a", "b")) == "NoSuchBucket"
+    s3.create_bucket(Bucket=bucket)
+    etags = {key: s3.put_object(Bucket=bucket, Key=key)["ETag"] for key in ("a/b/k", "c/", "c/k", "e/k")}
+    assert error_code(s3.put_object, Bucket=bucket, Key="c/", IfNoneMatch="*") == "PreconditionFailed"
+    assert error_code(s3.put_object, Bucket=bucket, Key="c/", IfMatch="other") == "PreconditionFailed"
+    assert error_code(s3.delete_object, Bucket=bucket, Key="e/k", IfMatch="other") == "PreconditionFailed"
+    s3.delete_object(Bucket=bucket, Key="e/k", IfMatch=etags["e/k"])
+    assert error_code(s3.delete_object, Bucket=bucket, Key="e/k", IfMatch=etags["e/k"]) == "NoSuchKey"
+    assert len(delete_all(s3, bucket, "a/b/k", "c/k", "missing", "in//valid")["Deleted"]) == 4
+    assert listed(s3, bucket) == ["c/"]
+    s3.delete_object(Bucket=bucket, Key="c/")
+
+    set_versioning(s3, bucket, "Enabled")
+    marker = s3.delete_object(Bucket=bucket, Key="m/k")["VersionId"]
+    version = s3.put_object(Bucket=bucket, Key="v/k")["VersionId"]
+    assert s3.delete_object(Bucket=bucket, Key="v/k", VersionId=version)["VersionId"] == version
+    assert listed(s3, bucket) == []
+    assert error_code(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
+    assert s3.delete_object(Bucket=bucket, Key="m/k", VersionId=marker)["DeleteMarker"]
+    s3.delete_bucket(Bucket=bucket)
+
+
+async def test_running_gateway_follows_the_switch_of_the_format(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, version=7) as cluster, AsyncClient(cluster.urls[0]) as fs:
+        secret = await fs.admin.tokens.create("everything", ["admin:/"], s3=True)
+        keys = AccessKeyCache(Options((cluster.urls[0],)))
+        async with S3Server(S3Config("127.0.0.1:0"), keys) as server:
+            with Client(cluster.urls[0]) as blocking:
+                s3 = Endpoint(server.url, blocking, "everything", secret).client()
+            await asyncio.to_thread(use_keys, s3)
+            assert keys.gateway_store.data_format == 7
+            await cluster.nodes["n1"].service.proposer.propose(SwitchFormat(7, 8))
+            await asyncio.to_thread(use_keys, s3)  # begins with the old steps
+            assert keys.gateway_store.data_format == 8
+            await asyncio.to_thread(use_keys, s3)
