@@ -64,6 +64,7 @@ from raftfs.errors import (
     Unavailable,
 )
 from raftfs.models import Entry, EntryList, ObjectLockRequest, S3Secret, UploadList, Version, VersionList, Whoami
+from raftfs.models.keys import DeletedKey, DeletedKeys, DeleteKeysRequest, DirectoryKeyRequest, KeyToDelete
 from raftfs.models.transactions import ComposeRequest, CopyVersionRequest, CopyVersionResult, FilePart
 
 AclScope = Literal["all", "shares"]
@@ -374,13 +375,31 @@ class GatewayClient(AsyncClient):
         )
         return await send_body(self, request, body, checksum=False)
 
-    def start_remove(self, path: str, on_response: ResponseCallback) -> PendingWrite | None:
-        """Like ``start_read``, for the unconditional deletion of a file. ``remove_file`` takes it over."""
-        return self._transport.start_write(FramedWrite(path), None, on_response)
+    async def put_directory_key(self, request: DirectoryKeyRequest) -> Entry:
+        return await self._fetch_json(json_request("POST", "/v1/directory-keys", request, None), Entry)
 
-    async def remove_file(
-        self, path: StorePath, *, if_match: FileRevision | None = None, pending: PendingWrite | None = None
-    ) -> FileRemoval:
+    def start_key_deletion(self, path: str, on_response: ResponseCallback) -> PendingWrite | None:
+        """Like ``start_read``, for ``delete_key``, which takes it over."""
+        return self._transport.start_write(FramedWrite(path, parents="as_key"), None, on_response)
+
+    async def delete_key(self, path: str, pending: PendingWrite | None = None) -> DeletedKey:
+        """Like ``delete_keys``, for one current object without a condition. Its error is raised."""
+
+        async def consume(response: NodeResponse) -> DeletedKey:
+            await read_response(response)
+            marker_id = response.headers.get(VERSION_ID)
+            return DeletedKey(version_id=marker_id, is_delete_marker=marker_id is not None)
+
+        write = FramedWrite(path, parents="as_key")
+        request = Request("DELETE", write.url_path(), query=write.query(), mutation=True, write=write)
+        return await self._transport.send(request if pending is None else pending.as_request(), consume)
+
+    async def delete_keys(self, keys: list[KeyToDelete], *, bypass_governance: bool) -> list[DeletedKey]:
+        """Return the results of the leading keys that fit into one commit, at least one."""
+        body = DeleteKeysRequest(keys=keys, bypass_governance=bypass_governance)
+        return (await self._fetch_json(json_request("POST", "/v1/delete-keys", body, None), DeletedKeys)).results
+
+    async def remove_file(self, path: StorePath, *, if_match: FileRevision | None = None) -> FileRemoval:
         async def consume(response: NodeResponse) -> FileRemoval:
             await read_response(response)
             headers = response.headers
@@ -390,7 +409,7 @@ class GatewayClient(AsyncClient):
         headers = encoding.condition_headers(if_match)
         write = FramedWrite(paths.normalize(path))
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True, write=write)
-        return await self._transport.send(request if pending is None else pending.as_request(), consume)
+        return await self._transport.send(request, consume)
 
     async def read_s3_secret(self, name: str) -> tuple[S3Secret, bool]:
         """Return the secret of an S3 key, and whether all nodes reject the ``s3_key_digest`` of a revoked key."""

@@ -26,6 +26,7 @@ from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.attributes import StoredObject
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
+from raftfs.limits import FILE_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.models.transactions import ObjectConditionRequest
 
@@ -55,6 +56,16 @@ class DeleteCondition(NamedTuple):
         if modified is not None and when is None:
             raise S3Error("InvalidArgument", f"The time {modified!r} is not a date")
         return cls(etag, None if size is None else int(size), when)
+
+    def for_store(self) -> ObjectConditionRequest | None:
+        if self == DeleteCondition():
+            return None
+        etags = None if self.etag is None else split_etags(self.etag.encode(errors="replace").decode())
+        size = self.size
+        if size is not None and size > FILE_BYTES_MAX:
+            return ObjectConditionRequest(etags=etags, other_etags=["*"])  # no object meets it
+        modified_s = None if self.modified is None else int(self.modified.timestamp())
+        return ObjectConditionRequest(etags=etags, size=size, modified_from_s=modified_s, modified_until_s=modified_s)
 
     def check(self, entry: Entry | None) -> None:
         """Raise PreconditionFailed unless the object meets the preconditions. A delete marker (None) meets none."""
@@ -134,7 +145,7 @@ async def write_condition(call: S3Call) -> WriteCondition:
             raise not_implemented_error("If-None-Match with anything but *")
         return WriteCondition(if_absent=True)
     condition = WriteCondition(if_etag=if_match)
-    if call.has_key_commands and not call.is_directory_key:
+    if call.has_key_commands:
         return condition
     return await check_etag_now(call, condition)
 

@@ -16,7 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 from raftfs import limits
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.common import http
-from raftfs.common.http import Response, header_names
+from raftfs.common.http import Response
 from raftfs.common.http.fast_path import Continuation, FastPathCall
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.slow_call_timer import SlowCallTimer
@@ -32,7 +32,6 @@ from raftfs.interfaces.s3.auth.signature_v4 import Signer
 from raftfs.interfaces.s3.bucket_settings import ENCRYPTION_HEADER, BucketSettings, new_version_header
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call
 from raftfs.interfaces.s3.operations import deleting, objects, writing
-from raftfs.interfaces.s3.operations.object_versions import delete_marker_headers
 from raftfs.interfaces.s3.operations.public_access import requested_acl
 from raftfs.interfaces.s3.operations.routing import find_operation
 from raftfs.interfaces.s3.operations.writing import BufferedObject
@@ -123,10 +122,10 @@ class S3FastWrites:
         def on_response(result: FramedResponse | Exception) -> None:
             response = None
             if not isinstance(result, Exception) and result.status == 204:
-                response = _delete_response(s3_call, result)
+                response = deleting.deletion_response(_header(result, VERSION_ID))
             self._finish(call, pending, response)
 
-        pending = s3_call.store.start_remove(s3_call.path, on_response)
+        pending = s3_call.store.start_key_deletion(s3_call.path, on_response)
         return None if pending is None else partial(deleting.finish_pending_delete, s3_call, pending)
 
     def _finish(self, call: FastPathCall, pending: PendingWrite | None, response: Response | None) -> None:
@@ -147,16 +146,6 @@ def _put_response(call: S3Call, new: BufferedObject, result: FramedResponse) -> 
     if settings.is_versioned:
         headers |= new_version_header(_header(result, VERSION_ID))
     return Response(headers=headers | settings.lifecycle.expiration_header(call.key, len(new.data), new.metadata))
-
-
-def _delete_response(call: S3Call, result: FramedResponse) -> Response | None:
-    settings = _confirmed_settings(call, result)
-    if settings is None or _header(result, header_names.PARENT_EMPTY) != "false":  # it must be removed too
-        return None
-    if not settings.is_versioned:
-        return Response(status=204)
-    marker_id = _header(result, VERSION_ID)
-    return Response(status=204, headers=delete_marker_headers(marker_id)) if marker_id else None
 
 
 def _confirmed_settings(call: S3Call, result: FramedResponse) -> BucketSettings | None:

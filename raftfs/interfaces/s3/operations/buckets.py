@@ -9,6 +9,7 @@ from typing import Any, Final, Unpack
 from raftfs import errors, limits
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.transactions import Transaction
+from raftfs.client.api.versions import locate
 from raftfs.common import paths, permissions
 from raftfs.common.buckets import CREATION_MARK, ObjectOwnership, bucket_of
 from raftfs.common.http import Response
@@ -18,7 +19,7 @@ from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.interfaces.s3.notify import rules as notifications
 from raftfs.interfaces.s3.operations import forced_deletion, policies, public_access
-from raftfs.interfaces.s3.operations.legacy import before_format_6
+from raftfs.interfaces.s3.operations.legacy import before_format_6, bucket_creation
 from raftfs.interfaces.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
@@ -28,6 +29,7 @@ from raftfs.interfaces.s3.protocol.request import is_bucket_name
 from raftfs.interfaces.s3.protocol.xml import time_from_ms
 from raftfs.models import Entry, Grant
 from raftfs.models.buckets import is_new_bucket_name
+from raftfs.models.transactions import RemoveOperation, TransactionRequest
 
 _BUCKETS_MAX: Final = 10_000
 _OWNERSHIP_MODES: Final[tuple[ObjectOwnership, ...]] = ("BucketOwnerPreferred", "ObjectWriter", "BucketOwnerEnforced")
@@ -134,25 +136,16 @@ async def create_bucket(call: S3Call) -> Response:
 
 
 async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
-    if not wants_lock and await call.store.supports_public_versions():
-        with suppress(*before_format_6.NO_EXPENDABLE_HISTORY):
-            await _commit_directory(call, {**settings, "expendable_history": True}, wants_lock=False, is_marked=True)
-            return
-    try:
-        await _commit_directory(call, settings, wants_lock=wants_lock, is_marked=True)
-    except errors.Forbidden:  # up to release 0.4.0, a node requires the action "put" for the mark
-        await _commit_directory(call, settings, wants_lock=wants_lock, is_marked=False)
-
-
-async def _commit_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool, is_marked: bool) -> None:
+    if not call.has_key_commands:
+        await bucket_creation.create_directory(call, settings, wants_lock=wants_lock)
+        return
+    if not wants_lock:
+        settings = {**settings, "expendable_history": True}
     changes = Transaction()
     changes.mkdir(call.bucket_path)
-    if settings and await call.store.supports_public_versions():  # the same data format has typed settings
+    if settings:
         changes.configure_bucket(call.bucket, **settings)
-    elif settings:
-        changes.set_metadata(call.bucket_path, before_format_6.settings_as_metadata(settings))
-    if is_marked:
-        changes.set_metadata(call.bucket_path, CREATION_MARK)
+    changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
     await call.store.commit(changes)
@@ -169,16 +162,19 @@ def _validate_object_ownership(text: str) -> ObjectOwnership | None:
 async def delete_bucket(call: S3Call) -> Response:
     if forced_deletion.is_forced(call.request):
         return await forced_deletion.delete_bucket(call)
-    settings = await call.bucket_settings_for(call.bucket_path)
+    remove = RemoveOperation(path=call.bucket_path, type="directory")
     try:
+        if call.has_key_commands:  # a key that is written and deleted during the search would leave versions
+            remove.unchanged_since = (await locate(call.for_lookups().store, call.bucket_path)).at
+        settings = await call.bucket_settings_for(call.bucket_path)
         if settings.is_versioned and await bucket_has_versions(call.for_lookups(), settings):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,
             )  # fmt: skip
-        await call.store.rmdir(call.bucket_path)
+        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
     except errors.ObjectLocked as error:
-        raise S3Error("BucketNotEmpty", error.detail, BucketName=call.bucket) from None
+        raise S3Error("BucketNotEmpty", errors.without_operation_index(error.detail), BucketName=call.bucket) from None
     except errors.DirectoryNotEmpty:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except (errors.NotFound, errors.NotADirectory):

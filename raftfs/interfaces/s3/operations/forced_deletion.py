@@ -8,24 +8,21 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from raftfs import errors, limits
-from raftfs.client.api.transactions import Transaction
 from raftfs.common import paths
+from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
 from raftfs.interfaces.s3.call import S3Call, translate_write_errors
-from raftfs.interfaces.s3.conditions import DeleteCondition
-from raftfs.interfaces.s3.operations import writing
+from raftfs.interfaces.s3.operations.delete_items import DeleteItem, Outcome
+from raftfs.interfaces.s3.operations.key_deletion import delete_items
 from raftfs.interfaces.s3.operations.key_history import iter_key_history
-from raftfs.interfaces.s3.operations.version_deletion import delete_directory_key, purge_versions
 from raftfs.interfaces.s3.operations.version_listing import iter_versioned_keys
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied, not_implemented_error
 from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, S3Request
-from raftfs.models.transactions import RemoveOperation, TransactionRequest
 
 _CONCURRENCY: Final = 16
 _CONDITION_HEADERS: Final = ("if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time")
@@ -58,9 +55,7 @@ async def delete_key_and_prefix(call: S3Call) -> Response:
     if settings.is_versioned:
         await _purge_key_and_prefix(call, settings)
     else:
-        with translate_write_errors(call.key):
-            await _remove_tree(call)
-    await writing.remove_empty_directories(call, [paths.split(call.path)[0]])
+        _raise_first_error(await delete_items(call, [DeleteItem(call.key, recursive=True)]))
     return Response(status=204)
 
 
@@ -69,15 +64,6 @@ async def _reject_if_lock_is_enabled(call: S3Call) -> None:
     path = call.path if call.key else call.bucket_path  # a key may have access to only a part of the bucket
     if await call.for_lookups().store.admin.retention.show(path) is not None:
         raise S3Error("InvalidRequest", f"{FORCE_DELETE} is not allowed in a bucket with object lock")
-
-
-async def _remove_tree(call: S3Call) -> None:
-    with suppress(errors.NotFound, errors.NotADirectory):
-        if not call.is_directory_key:
-            await call.store.remove(call.path, recursive=True)
-            return
-        remove = RemoveOperation(path=call.path, type="directory", recursive=True)
-        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
 
 
 @dataclass
@@ -107,8 +93,6 @@ async def _purge_batches(call: S3Call, settings: BucketSettings, progress: _Prog
         purges = (_purge_key(call, settings, key, progress) for key in keys)
         # Wait for all keys even after an error, so that no deletion outlives the request.
         outcomes = await asyncio.gather(*purges, return_exceptions=True)
-        directories = {paths.split(f"{call.bucket_path}/{key}")[0] for key in keys}
-        await writing.remove_empty_directories(call, directories)
         for outcome in outcomes:
             if isinstance(outcome, BaseException):
                 raise outcome
@@ -130,27 +114,29 @@ async def _purge_key(call: S3Call, settings: BucketSettings, key: str, progress:
     """Delete all versions and delete markers of a key. The newest goes last, so that no other becomes current."""
     path = f"{call.bucket_path}/{key}"
     if key.endswith("/"):
-        with suppress(errors.NotFound, errors.NotADirectory):
-            await delete_directory_key(call, path.removesuffix("/"))
-            progress.has_deleted = True
+        await _purge(call, key, [NULL_ID], progress)
         return
     ids = list[str]()  # the newest, and then a batch of older ones
     async for entry in iter_key_history(call, path, settings):
         if not entry.id:
             continue
         if len(ids) == limits.TRANSACTION_OPERATIONS_MAX:
-            await _purge(call, path, ids[1:], progress)
+            await _purge(call, key, ids[1:], progress)
             del ids[1:]
             _check_deadline(progress.deadline_s)
         ids.append(entry.id)
     if ids:
-        await _purge(call, path, ids, progress)
+        await _purge(call, key, reversed(ids), progress)
 
 
-async def _purge(call: S3Call, path: str, ids: Iterable[str], progress: _Progress) -> None:
-    outcomes = await purge_versions(call, path, dict.fromkeys(ids, DeleteCondition()))
-    progress.has_deleted |= any(not isinstance(outcome, S3Error) for outcome in outcomes.values())
-    for outcome in outcomes.values():
+async def _purge(call: S3Call, key: str, ids: Iterable[str], progress: _Progress) -> None:
+    outcomes = await delete_items(call, [DeleteItem(key, version) for version in ids])
+    progress.has_deleted |= any(not isinstance(outcome, S3Error) for outcome in outcomes)
+    _raise_first_error(outcomes)
+
+
+def _raise_first_error(outcomes: Iterable[Outcome]) -> None:
+    for outcome in outcomes:
         if isinstance(outcome, S3Error):
             raise outcome
 

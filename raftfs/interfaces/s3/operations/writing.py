@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager, closing
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
@@ -11,14 +11,12 @@ from raftfs import errors
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
-from raftfs.common import paths
+from raftfs.common.http.conditions import split_etags
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool, next_piece
-from raftfs.common.protocol.key_listing import KeyListingPage
 from raftfs.common.protocol.write_frames import Acl, FramedWrite
 from raftfs.common.revisions import FileRevision
 from raftfs.common.workers import Gauge
-from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.call import PUBLIC_READ, S3Call, translate_write_errors
 from raftfs.interfaces.s3.conditions import WriteCondition, check_etag_now
@@ -28,13 +26,11 @@ from raftfs.interfaces.s3.protocol.attributes import Checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
 from raftfs.models import Entry
+from raftfs.models.keys import DirectoryKeyRequest
 from raftfs.models.transactions import (
     ComposeRequest,
-    MetadataOperation,
-    MkdirOperation,
-    Operation,
+    ObjectConditionRequest,
     OperationResult,
-    PublicOperation,
     TransactionRequest,
     WriteOperation,
 )
@@ -190,29 +186,22 @@ def directory_with_content_error(call: S3Call) -> S3Error:
 async def create_directory_key(
     call: S3Call, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
 ) -> NewVersion:
-    """Create the directory for a key that ends with a slash. The directory gets metadata so
-    that ``remove_empty_directories`` leaves it alone."""
+    """Create the directory for a key that ends with a slash. Its metadata makes it outlast the keys in it."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}
-    while True:
-        try:
-            present = await call.for_lookups().store.stat(call.path)
-        except (errors.NotFound, errors.NotADirectory):
-            present = None
-        old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
-        seen = None if present is None else present.revision
-        # Conditional on the lookup, or the metadata and the ACL of a concurrent put would remain.
-        operations: list[Operation] = [
-            MkdirOperation(path=call.path, parents=True, exist_ok=present is not None and not condition.if_absent),
-            MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match or seen),
-        ]
-        if call.writes_public or (present is not None and present.public):
-            operations.append(PublicOperation(path=call.path, public=call.writes_public))
-        try:
-            return (await key_writes.commit_operations(call, operations)).results[-1]
-        except S3Error as error:
-            is_file = present is not None and present.type == "file"
-            if error.code != "PreconditionFailed" or condition != WriteCondition() or is_file:
-                raise
+    if call.has_key_commands:
+        request = DirectoryKeyRequest(
+            path=call.path,
+            metadata=new,
+            public=call.writes_public,
+            if_absent=condition.if_absent,
+            if_match=condition.if_match,
+        )
+        if condition.if_etag is not None:
+            request.condition = ObjectConditionRequest(etags=split_etags(condition.if_etag))
+        async with translate_key_write_errors(call, if_absent=condition.if_absent):
+            with suppress(*key_writes.NO_KEY_ROUTES):
+                return await call.store.put_directory_key(request)
+    return await key_writes.put_directory(call, new, await check_etag_now(call, condition))
 
 
 @asynccontextmanager
@@ -226,35 +215,3 @@ async def translate_key_write_errors(call: S3Call, *, if_absent: bool) -> AsyncI
         except errors.ObjectLockNotEnabled:
             await call.require_bucket()
             raise
-
-
-async def remove_empty_directories(call: S3Call, directories: Iterable[str]) -> None:
-    """Remove these directories and their ancestors if they are empty and have no metadata or settings, because S3
-    clients would see each as a key. Directories that cannot be removed now are skipped."""
-    pending = sorted(set(directories), key=len, reverse=True)
-    while pending:
-        path = pending.pop(0)
-        if path == call.bucket_path or not paths.is_inside(path, call.bucket_path):
-            continue
-        try:
-            found = (await _list_first_key(call, path)).entries
-            if len(found) != 1 or found[0].path != path or found[0].metadata:
-                continue
-            changes = Transaction()
-            changes._rmdir_unless_configured(path, found[0].revision)
-            await call.store.commit(changes)
-        except RaftfsError:
-            continue
-        parent = paths.split(path)[0]
-        if parent not in pending:
-            pending.append(parent)
-
-
-async def _list_first_key(call: S3Call, directory: str) -> KeyListingPage:
-    """A key may delete without listing, so this can use the gateway's token. The result is not shown to the key."""
-    if call.grants is None:  # a restricted key's attempt would often be logged as a denial
-        try:
-            return await call.store.list_keys_page(directory, limit=1)
-        except errors.Forbidden:
-            pass
-    return await call.gateway_store.list_keys_page(directory, limit=1)

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Final
 
 import msgspec
 
@@ -31,9 +30,6 @@ from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import Entry, Version
 from raftfs.models.bucket_policy import parse_policy
-
-NO_EXPENDABLE_HISTORY: Final = (errors.InvalidRequest, errors.UpgradeUnfinished)
-"""How a node up to release 0.4.1, and a newer one before data format 8, reject that setting of a new bucket."""
 
 
 def settings_as_metadata(settings: BucketChanges) -> Mapping[str, str | None]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from raftfs import errors
 from raftfs.client.api.transactions import Transaction
@@ -20,13 +20,19 @@ from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.models import Entry
 from raftfs.models.transactions import (
     ComposeOperation,
+    MetadataOperation,
+    MkdirOperation,
     Operation,
     OperationResult,
     Precondition,
+    PublicOperation,
     TransactionRequest,
     TransactionResult,
     WriteOperation,
 )
+
+NO_KEY_ROUTES: Final = (errors.NoSuchRoute,)
+"""A frontend of these releases rejects the new routes even after the cluster has switched to format 8."""
 
 _S = TypeVar("_S")
 _T = TypeVar("_T")
@@ -90,6 +96,30 @@ async def commit_once(
 ) -> OperationResult:
     fields = {**condition._asdict(), "parents": True, "public": call.writes_public or None}
     return (await commit_operations(call, [operation.model_copy(update=fields)])).results[-1]
+
+
+async def put_directory(call: S3Call, new: Mapping[str, str], condition: WriteCondition) -> OperationResult:
+    """Give the directory of a key that ends with a slash the metadata ``new``."""
+    while True:
+        try:
+            present = await call.for_lookups().store.stat(call.path)
+        except (errors.NotFound, errors.NotADirectory):
+            present = None
+        old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
+        seen = None if present is None else present.revision
+        # Conditional on the lookup, or the metadata and the ACL of a concurrent put would remain.
+        operations: list[Operation] = [
+            MkdirOperation(path=call.path, parents=True, exist_ok=present is not None and not condition.if_absent),
+            MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match or seen),
+        ]
+        if call.writes_public or (present is not None and present.public):
+            operations.append(PublicOperation(path=call.path, public=call.writes_public))
+        try:
+            return (await commit_operations(call, operations)).results[-1]
+        except S3Error as error:
+            is_file = present is not None and present.type == "file"
+            if error.code != "PreconditionFailed" or condition != WriteCondition() or is_file:
+                raise
 
 
 async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:

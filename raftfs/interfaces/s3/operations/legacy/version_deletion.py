@@ -1,4 +1,4 @@
-"""The permanent deletion of versions and delete markers. The state machine resolves their IDs atomically."""
+"""The deletion of versions, delete markers and directory keys before data format 8 (releases up to 0.4.1)."""
 
 from __future__ import annotations
 
