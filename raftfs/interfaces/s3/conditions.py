@@ -57,6 +57,15 @@ class DeleteCondition(NamedTuple):
             raise S3Error("InvalidArgument", f"The time {modified!r} is not a date")
         return cls(etag, None if size is None else int(size), when)
 
+    @property
+    def header_names(self) -> list[str]:
+        values = {
+            "If-Match": self.etag,
+            "x-amz-if-match-size": self.size,
+            "x-amz-if-match-last-modified-time": self.modified,
+        }
+        return [name for name, value in values.items() if value is not None]
+
     def for_store(self) -> ObjectConditionRequest | None:
         if self == DeleteCondition():
             return None

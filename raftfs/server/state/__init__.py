@@ -2,8 +2,8 @@
 
 ``StateMachine.apply`` applies each entry in one SQLite transaction: its changes, its results by idempotency key, the
 applied index and a rolling state hash. The command handlers are in ``files``, ``chunks``, ``history``, ``erasure``,
-``versioning``, ``locking`` and ``access``, the tables in ``tables`` and ``version_tables``, and the database engine in
-``storage``. ``Reader`` runs ``queries`` in other threads. Start reading at ``commands``, then ``machine``.
+``keys``, ``versioning``, ``locking`` and ``access``, the tables in ``tables`` and ``version_tables``, and the database
+engine in ``storage``. ``Reader`` runs ``queries`` in other threads. Start reading at ``commands``, then ``machine``.
 
 This code must be deterministic: it never uses a clock, random numbers, the network or the environment. A client error
 is a result. An exception means a full or corrupt disk or a bug, and rolls back the whole entry.

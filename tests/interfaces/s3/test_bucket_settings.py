@@ -41,12 +41,11 @@ def test_unreadable_settings_fail_the_requests_that_depend_on_them(s3: Any, buck
     with second_gateway(endpoint, bucket) as other:
         other.list_buckets()  # caches the client's key, but not the bucket's settings
         endpoint.fs.admin.tokens.revoke(bucket)
-        null = {"Key": "k", "VersionId": "null"}
-        assert error_code(other.delete_object, Bucket=bucket, **null) == "ServiceUnavailable"
-        assert error_code(other.delete_objects, Bucket=bucket, Delete={"Objects": [null]}) == "ServiceUnavailable"
         assert error_code(other.delete_bucket, Bucket=bucket) == "ServiceUnavailable"
         assert error_code(other.list_object_versions, Bucket=bucket) == "ServiceUnavailable"
         assert list_history(s3, bucket) == before
+        other.delete_object(Bucket=bucket, Key="k", VersionId="null")  # the leader decides what that names
+        assert list_history(s3, bucket) == [one for one in before if one[1] != "null"]
         stored = other.put_object(Bucket=bucket, Key="new", Body="stored all the same")["VersionId"]
         assert stored == s3.head_object(Bucket=bucket, Key="new")["VersionId"]
 

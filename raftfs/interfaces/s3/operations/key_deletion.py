@@ -108,5 +108,7 @@ def _to_outcome(item: DeleteItem, result: DeletedKey) -> Outcome:
         return S3Error("NoSuchKey" if item.version is None else "NoSuchVersion", Key=item.key)
     if result.is_delete_marker:
         return S3Error("MethodNotAllowed", ResourceType="DeleteMarker")
+    if result.error == errors.PreconditionFailed.code:
+        return S3Error("PreconditionFailed", result.detail, Condition=", ".join(item.condition.header_names))
     error_type = errors.BY_CODE.get(result.error, RaftfsError)
     return to_s3_error(error_type(result.detail, outcome="not_applied"))

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.buckets import MalformedSetting
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import AppliedOperation, Code, KeyDeletion, Result
 from raftfs.server.state.files.object_conditions import require_condition
@@ -23,6 +24,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.locked_versions import rows_of_revision
+from raftfs.server.state.version_tables.version_ids import load_versioning
 from raftfs.server.state.versioning.version_commands import VersionCommandHandler
 
 _NO_SUCH_KEY = (Code.NOT_FOUND, Code.NOT_A_DIRECTORY, Code.IS_A_DIRECTORY)
@@ -112,8 +114,8 @@ class KeyDeleter:
         key = group[0]
         check_path(key.path, self._meta.rules)
         self._tree.require_bucket_of(key.path)
-        if key.if_unversioned and self._is_versioned(key.path):
-            raise Rejected(Code.CATCHING_UP, f"the versioning of {key.path} changed during the request: try again")
+        if key.if_unversioned:
+            self._require_unversioned(key.path)
         before = self._meta.revision
         if names_file_version(key):
             outcomes = self._delete_versions(group, bypass_governance=bypass_governance)
@@ -129,6 +131,15 @@ class KeyDeleter:
 
     def _is_versioned(self, path: str) -> bool:
         return self._tree.version_ids.versioning(path).status is not None
+
+    def _require_unversioned(self, path: str) -> None:
+        if not self._is_versioned(path):
+            return
+        try:
+            load_versioning(self._db, path)
+        except MalformedSetting as error:
+            raise Rejected(Code.INVALID, str(error)) from None
+        raise Rejected(Code.CATCHING_UP, f"the versioning of {path} changed during the request: try again")
 
     # Current objects
 

@@ -1,7 +1,8 @@
 """The events that watches report. The ``event`` table has one row per command that changed the tree.
 
 A row holds all changes of its command, so a client never sees a partial command and can resume a watch after any
-revision, on any node. Old rows are pruned by count and by age, at the same log entries on every node.
+revision, on any node. Old rows are pruned by count and by age, at the same log entries on every node. Each step of a
+``DeleteKeys`` counts as a command here.
 """
 
 from __future__ import annotations
