@@ -59,7 +59,7 @@ async def test_leases_and_short_calls_survive_a_frozen_server(cluster: LocalClus
 
 async def test_waiters_obey_their_own_timeouts_in_an_outage(cluster: LocalCluster) -> None:
     async def hold(fs: AsyncClient, timeout_s: float | None) -> None:
-        async with fs.lease("/outage", timeout=timeout_s):
+        async with fs.lease(f"/outage/{timeout_s}", ttl_s=4, timeout=timeout_s):
             pass
 
     async with AsyncClient(cluster.url, deadline_s=1) as hasty, AsyncClient(cluster.url, deadline_s=600) as patient:
