@@ -1,0 +1,89 @@
+"""Runs and checks episodes in the background, while a test kills or upgrades servers."""
+
+from __future__ import annotations
+
+import itertools
+import random
+import threading
+from collections import Counter
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Self
+
+from raftfs.fault_injection.checkers.linearizability import Undecided
+from tests.support.clusters import wait_until
+from tests.support.seeds import next_seed
+from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation
+from tests.system.s3_linearizability.episode import MIXES, Episode
+
+
+class Traffic:
+    """Takes the mixes in turn, with and without versioning. Unless ``is_atomic``, it expects only what holds before
+    data format 8, and does not race the completions of one upload."""
+
+    def __init__(self, connections: Mapping[str, Any], *, is_atomic: bool = True) -> None:
+        self._connections = connections
+        self._is_atomic = is_atomic
+        mixes = [mix for name, mix in MIXES.items() if is_atomic or name != "completions"]
+        self._variants = list(itertools.product(mixes, (False, True)))
+        self._draw = random.Random(next_seed())
+        self._episodes: list[Episode] = []
+        self._stop = threading.Event()
+        self._pool = ThreadPoolExecutor(1)
+
+    def __enter__(self) -> Self:
+        self._runner = self._pool.submit(self._run)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop.set()
+        self._pool.shutdown()
+        print(f"{len(self._episodes)} episodes: {dict(sorted(self.outcomes().items()))}")
+        self._runner.result()
+
+    def outcomes(self) -> Counter[str]:
+        """Count the checked operations by kind and outcome, such as "Put OK" or "Copy unknown"."""
+        operations = (one for episode in self._episodes for one in episode.history)
+        return Counter(f"{type(one.call).__name__} {(one.result or 'unknown').split()[0]}" for one in operations)
+
+    def wait_for_episodes(self, count: int) -> None:
+        goal = len(self._episodes) + count
+        self.wait_until("more episodes", lambda: len(self._episodes) >= goal)
+
+    def wait_for_every_mix(self) -> None:
+        self.wait_for_episodes(len(self._variants))
+
+    def has_checked_every_mix(self) -> bool:
+        return {(episode.mix, episode.is_versioned) for episode in self._episodes} == set(self._variants)
+
+    def wait_until(self, what: str, is_done: Callable[[], bool]) -> None:
+        """Wait for a condition, but fail as soon as an episode does."""
+        wait_until(what, lambda: self._runner.done() or is_done())
+        if self._runner.done():
+            self._runner.result()
+
+    def verify_again(self) -> None:
+        """Check that the keys of every episode are still as it left them."""
+        for episode in self._episodes:
+            episode.read_everything()
+            self._check(episode)
+
+    def _run(self) -> None:
+        for mix, is_versioned in itertools.cycle(self._variants):
+            if self._stop.is_set():
+                return
+            episode = Episode(self._connections, mix, self._draw.getrandbits(64), is_versioned=is_versioned)
+            episode.run()
+            if self._check(episode):
+                self._episodes.append(episode)
+
+    def _check(self, episode: Episode) -> bool:
+        """Fail at a violation. Return False if the search gave up, so that the episode does not count as progress."""
+        history = episode.history if self._is_atomic else allow_separate_steps(episode.history)
+        try:
+            violation = find_violation(history, is_versioned=episode.is_versioned)
+        except Undecided:
+            print(f"undecided: {episode.mix}")
+            return False
+        assert violation is None, str(violation)
+        return True
