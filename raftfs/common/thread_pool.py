@@ -45,6 +45,9 @@ class _Job:
             self._error = error
         self._call = None
 
+    def cancel(self) -> None:
+        self._future.cancel()
+
     def report(self) -> None:
         with suppress(RuntimeError):  # the loop is closed
             self._future.get_loop().call_soon_threadsafe(self._resolve_future)
@@ -78,7 +81,21 @@ class ThreadPool:
         self._backlog = deque[_Job]()  # empty unless a thread is busy, which takes these jobs next
         self._shutdown_hook = ShutdownHook(self._finish)
 
-    def submit(self, job: _Job) -> None:
+    def start(self, call: Callable[[], T]) -> asyncio.Future[T]:
+        """Call a function in a thread, unless the future is cancelled before one is free."""
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._submit(_Job(call, future))
+        return future
+
+    async def close(self) -> None:
+        """Cancel the queued jobs, and wait for the running ones."""
+        with self._lock:
+            while self._backlog:
+                self._backlog.pop().cancel()
+        await self._finish()
+        await self._shutdown_hook.cancel()
+
+    def _submit(self, job: _Job) -> None:
         with self._lock:
             if self.busy_threads >= self._threads_max:
                 self._backlog.append(job)
@@ -157,10 +174,8 @@ class ThreadPools:
         in_context = partial(contextvars.copy_context().run, partial(call, *args, **kwargs))
         if getattr(loop, "simulates_threads", False):
             return loop.run_in_executor(None, in_context)
-        future: asyncio.Future[T] = loop.create_future()
         pool = self.current() or self._add_pool(loop)
-        pool.submit(_Job(in_context, future))
-        return future
+        return pool.start(in_context)
 
     async def run(self, call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Like ``asyncio.to_thread``. A function that has started keeps running if its caller is cancelled."""

@@ -15,7 +15,7 @@ from typing import Final
 
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.buffers import new_buffer
-from raftfs.common.net.frames import LENGTH, SHORT_BYTES, Connection
+from raftfs.common.net.frames import LENGTH, Connection
 from raftfs.common.net.send_window import SendWindow
 
 FramePart = bytes | bytearray | memoryview
@@ -29,6 +29,7 @@ _PROGRESS_RECORD: Final = 7  # progress report: a segment is arriving slowly
 _PING_RECORD: Final = 8  # the receiver responds with a pong
 _PONG_RECORD: Final = 9
 
+_JOINED_BYTES_MAX: Final = 512 * 1024  # copying this much is cheaper than waking the peer for each part of a segment
 _PROGRESS_INTERVAL_S: Final = 0.1  # between two progress records
 _OVERTAKE_AFTER_S: Final = 0.25  # frames are sent in order until one has waited this long
 _SAMPLED_BYTES_MIN: Final = 1024 * 1024  # the transfer time of a shorter frame is mostly latency
@@ -200,7 +201,7 @@ class PacedConnection(Connection):
         if size != frame.size:
             self._sample_throughput(frame.size - frame.unsent_bytes, frame.size, frame.started_s, now_s)
         self._flush_batched_frames()
-        for piece in [b"".join(pieces)] if size <= SHORT_BYTES else pieces:
+        for piece in [b"".join(pieces)] if size <= _JOINED_BYTES_MAX else pieces:
             self._write(piece)
 
     def _record_acknowledged_frames(self, now_s: float) -> None:

@@ -8,11 +8,11 @@ import functools
 import logging
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any, ParamSpec, TypeVar
+from concurrent.futures import Executor, ThreadPoolExecutor
+from typing import Any, ParamSpec, TypeVar, cast
 
 from raftfs import limits
-from raftfs.common.thread_pool import to_thread
+from raftfs.common.thread_pool import ThreadPool, to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.state import Reader
@@ -24,20 +24,30 @@ T = TypeVar("T")
 
 
 class WorkerPool:
-    """A thread pool for hashing, writing and reading chunks."""
+    """A thread pool for hashing, writing and reading chunks. A ThreadPoolExecutor would cost each call a second
+    future, and use its threads in turn, each with a cold cache."""
 
     def __init__(self, threads: int, name: str) -> None:
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
+        self.threads = threads
+        self._name = name
+        self._pool: ThreadPool | None = None  # needs a running loop
         self._brief_thread = WorkerThread(f"{name}-brief")
         self._is_brief_thread_busy = self._is_closed = False
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a blocking function in a thread. Once started, it runs to completion even if the caller is cancelled."""
         call = functools.partial(function, *args, **kwargs)
-        return await asyncio.get_running_loop().run_in_executor(self._pool, call)
+        loop = asyncio.get_running_loop()
+        if getattr(loop, "simulates_threads", False):
+            return await loop.run_in_executor(cast("Executor", self), call)
+        if self._is_closed:
+            raise RuntimeError(f"the thread pool {self._name} is closed")
+        if self._pool is None:
+            self._pool = ThreadPool(self._name, self.threads)
+        return await self._pool.start(call)
 
     async def run_brief(self, function: Callable[[], T]) -> T:
-        """Like ``run``, at a third of the overhead, for a function that rarely blocks. It runs in a dedicated thread,
+        """Like ``run``, for a function that rarely blocks. It runs in a dedicated thread,
         unless that is still busy with an earlier call."""
         if self._is_brief_thread_busy or self._is_closed:
             return await self.run(function)
@@ -53,7 +63,8 @@ class WorkerPool:
     async def close(self) -> None:
         """Wait for the running calls, and drop the queued ones."""
         self._is_closed = True
-        await to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
+        if self._pool is not None:
+            await self._pool.close()
         await to_thread(self._brief_thread.close)
 
 

@@ -150,7 +150,7 @@ class SimProcess:
     def submit_thread_job(self, executor: Any, work: Callable[[], Any]) -> asyncio.Future[Any]:
         """Run ``work`` after a simulated delay. Jobs on the same simulated thread run sequentially."""
         future: asyncio.Future[Any] = self.loop.create_future()
-        free_at = self._thread_idle_at.setdefault(executor, [0.0] * getattr(executor, "_max_workers", 1))
+        free_at = self._thread_idle_at.setdefault(executor, [0.0] * getattr(executor, "threads", 1))
         thread = free_at.index(min(free_at))
         starts_s = max(self.clock(), free_at[thread])
         ends_s = starts_s + self._random_job_duration_s(may_hang=isinstance(executor, WorkerThread))

@@ -31,7 +31,13 @@ class SingleChunkWriter:
         return self._is_supported
 
     async def write(
-        self, file: CommitFile, data: bytes | memoryview, write: WriteOptions, sha256: bytes | None
+        self,
+        file: CommitFile,
+        data: bytes | memoryview,
+        write: WriteOptions,
+        sha256: bytes | None,
+        *,
+        is_deferrable: bool,
     ) -> Result:
         """Create ``file`` with ``data`` as its content. Raises the errors of ``UploadService.put``."""
         sender, loop = self._sender, asyncio.get_running_loop()
@@ -46,7 +52,7 @@ class SingleChunkWriter:
                 held_by = self._pusher.members_with_replica(copies, digest)
                 command = CommitChunk(file, ChunkRef(digest, len(data)), held_by)
                 try:
-                    return await self._proposer.submit(command, write, sha256=sha256)
+                    return await self._proposer.submit(command, write, sha256=sha256, is_deferrable=is_deferrable)
                 except errors.Conflict as error:  # the placement has changed since the chunk was sent
                     if loop.time() >= deadline_s:
                         raise errors.Unavailable(error.detail, outcome="not_applied", retry_after_s=1.0) from error

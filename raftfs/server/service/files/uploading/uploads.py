@@ -204,13 +204,21 @@ class UploadService:
         rejection. That state may be stale, which is harmless: the state machine checks both again."""
         if body.size is None or not limits.INLINE_BYTES_MAX < body.size <= limits.CHUNK_BYTES:
             return False
+        if not self._single_chunks.is_supported:
+            return False
+        if body.in_memory is not None:  # an early rejection would save too little to wait for a deferred commit
+            with self._reader.transaction_without_waiting():
+                if self._seems_new_and_valid(command, body.size, write, name):
+                    return True
         with self._reader.transaction():
-            return (
-                self._single_chunks.is_supported
-                and (write.key is None or self._reader.run_query(load_stored_result, write.key) is None)
-                and (name is None or self._reader.run_query(find_upload, name) is None)
-                and not self._commit_may_be_rejected(command, body.size)
-            )
+            return self._seems_new_and_valid(command, body.size, write, name)
+
+    def _seems_new_and_valid(self, command: CommitFile, size: int, write: WriteOptions, name: str | None) -> bool:
+        return (
+            (write.key is None or self._reader.run_query(load_stored_result, write.key) is None)
+            and (name is None or self._reader.run_query(find_upload, name) is None)
+            and not self._commit_may_be_rejected(command, size)
+        )
 
     async def _put_single_chunk(
         self, command: CommitFile, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None
@@ -229,7 +237,9 @@ class UploadService:
                         await self._sender.update_checksum(checksum := hashlib.sha256(), data)
                         check_digest("sha-256", checksum.digest(), sha256)
                     command = msgspec.structs.replace(command, size=size)
-                    return await self._single_chunks.write(command, data, write, sha256)
+                    # A streamed write would force the commit of the previous one, and "all" needs the applied index.
+                    is_deferrable = body.in_memory is not None and write.ack != "all"
+                    return await self._single_chunks.write(command, data, write, sha256, is_deferrable=is_deferrable)
             finally:
                 memory.release()
         # Continue as an upload. If the body was interrupted, that lets the client resume, and raises the error again.
