@@ -73,5 +73,6 @@ class Since:
     STANDBY_PROTECTS_TAGS: Final = 7  # those of noncurrent versions; before, only access control did
     LOCKS_AT_DIRECTORY: Final = 7  # a locked version at the path of a directory with object lock prevents its deletion
 
+    LARGER_INLINE_FILES: Final = 8
     EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats
     KEY_COMMANDS: Final = 8  # one command for each S3 operation on a key, including its implicit directories

@@ -167,7 +167,7 @@ class Writers:
         if kind < 0.70:
             return rng.randrange(20_000)
         if kind < 0.95 or not self._large:
-            return rng.randrange(33_000, 400_000)
+            return rng.randrange(66_000, 400_000)
         return rng.randrange(4_300_000, 9_000_000)
 
     def __enter__(self) -> Self:

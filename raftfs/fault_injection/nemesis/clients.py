@@ -179,11 +179,11 @@ class Workload:
             return workdir
 
     def _pick_file_size(self, workdir: WorkDir, rng: random.Random) -> int:
-        """Return a size in bytes: up to 32 KiB (stored in the log), one chunk, or several chunks for a large file."""
+        """Return a size in bytes: small enough for the log, one chunk, or several chunks for a large file."""
         if workdir.kind == "large" and self._large_writes < _LARGE_WRITES_MAX:
             self._large_writes += 1
             return rng.randrange(4_300_000, 9_000_000)
-        return rng.randrange(20, 4_000) if rng.random() < 0.9 else rng.randrange(33_000, 200_000)
+        return rng.randrange(20, 4_000) if rng.random() < 0.9 else rng.randrange(60_000, 200_000)
 
     async def _create_directory(self, path: str, rng: random.Random) -> None:
         """Create a directory, retrying until it succeeds. Record an anomaly if that takes long without full disks."""

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
-from raftfs import limits
 from raftfs.common.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.interned_headers import InternedHeaders
@@ -186,7 +185,7 @@ class NodeFastPath:
         return partial(put_response, self._service.bucket_cache, command, proposal)
 
     def _start_put(self, command: CommitFile, data: bytes, write: WriteOptions) -> asyncio.Future[Result]:
-        if len(data) <= limits.INLINE_BYTES_MAX:
+        if self._service.proposer.fits_into_command(len(data)):
             command = replace(command, size=len(data), data=data)
             return self._service.proposer.propose_idempotent_nowait(command, write)
         put = self._service.uploads.put(command, UploadBody(data, len(data)), write)

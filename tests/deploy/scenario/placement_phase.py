@@ -7,7 +7,7 @@ import random
 from typing import Final
 
 from raftfs.errors import RaftfsError
-from raftfs.limits import CHUNK_BYTES, INLINE_BYTES_MAX
+from raftfs.limits import CHUNK_BYTES, INLINE_FILE_BYTES_MAX
 from raftfs.server.chunks import hash_chunk
 from tests.deploy.harness.fleet import DATA
 from tests.deploy.harness.managed_cluster import ManagedCluster
@@ -113,7 +113,7 @@ async def _check_files_and_replicas(site: ManagedCluster, files: dict[str, bytes
         hash_chunk(data[at : at + CHUNK_BYTES]).hex()
         for data in files.values()
         for at in range(0, len(data), CHUNK_BYTES)
-        if len(data) > INLINE_BYTES_MAX
+        if len(data) > INLINE_FILE_BYTES_MAX
     }
     least = min(3, len(site.members))
     if under_replicated := [chunk for chunk in chunks if sum(chunk in one for one in held) < least]:

@@ -89,7 +89,7 @@ _REQUESTS = st.tuples(
     st.sampled_from(["PUT", "PUT", "DELETE"]),
     _WRITES,
     _HEADERS,
-    st.sampled_from([0, 3, 33_000]),
+    st.sampled_from([0, 3, 33_000, 66_000]),
     st.sampled_from("abcdefgh"),
 )
 

@@ -79,6 +79,13 @@ async def test_readers_without_a_barrier_see_acknowledged_writes(leader: Leader,
     assert await asyncio.to_thread(stat_in_thread, await leader.put_deferred("thread")) is not None
 
 
+async def test_hints_and_the_placement_force_no_commit(leader: Leader) -> None:
+    path = await leader.put_deferred("f")
+    leader.reader.placement()
+    with leader.reader.transaction_without_waiting():
+        assert leader.reader.stat(path) is None
+
+
 async def test_stopping_commits(leader: Leader) -> None:
     path = await leader.put_deferred("f")
     await leader.node.stop()

@@ -51,6 +51,9 @@ def mostly_plain_entries(seed: int, count: int) -> list[CommittedEntry]:
         if rng.random() < 0.4:
             key = c.KeyDeletion(rng.choice([path, path, f"{path}/below"]))
             return rng.choice([c.Remove(path, "file"), c.DeleteKeys([key])])
+        if rng.random() < 0.3:
+            file = c.CommitFile(path, 70_000, parents=True, if_absent=rng.random() < 0.1)
+            return c.CommitChunk(file, c.ChunkRef(bytes([rng.randrange(9)]) * 32, file.size))
         data = rng.randbytes(rng.choice([0, 9, 600]))
         if rng.random() < 0.1:
             return c.CommitFile(f"{path}/below", len(data), data=data, as_key=True)
@@ -136,11 +139,13 @@ def test_deferred_entries_reach_no_file_and_no_reader_before_their_commit(driver
     before = file_contents(driver.path.parent)
     for index in (2, 3):
         assert defer(applier, put_entry(index, f"/{index}"))[0].code is Code.CREATED
+    chunk = c.CommitChunk(c.CommitFile("/4", 70_000), c.ChunkRef(bytes(32), 70_000))
+    assert defer(applier, CommittedEntry(4, 1, [c.encode(c.Envelope(chunk, 1))]))[0].code is Code.CREATED
     assert file_contents(driver.path.parent) == before
     assert (applier.applied_index, driver.list_paths("/")) == (1, ["/first"])
 
     applier.commit_deferred()
-    assert (applier.applied_index, driver.read("/3")) == (3, bytes(600))
+    assert (applier.applied_index, driver.read("/3")) == (4, bytes(600))
 
 
 def test_entries_that_need_the_disk_or_are_no_plain_writes_are_not_deferred(driver: Driver) -> None:

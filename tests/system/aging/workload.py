@@ -110,7 +110,7 @@ class Workload:
             fs.remove(f"/projects/{day - RETENTION_DAYS}", recursive=True)
 
     def write_versions(self, day: int) -> None:
-        self._s3.put_object(Bucket="versioned", Key="report", Body=self._random.randbytes(50_000))
+        self._s3.put_object(Bucket="versioned", Key="report", Body=self._random.randbytes(70_000))
         self._s3.put_object(Bucket="versioned", Key=f"temporary/{day}", Body=self._random.randbytes(1000))
         self._s3.delete_object(Bucket="versioned", Key=f"temporary/{day}")
         lock = ObjectLockRequest(mode="compliance", retain_until_ms=int(time.time() + _RULE_AGE_S) * 1000)

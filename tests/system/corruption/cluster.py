@@ -208,5 +208,5 @@ async def write_small_files(
 
 
 async def write_large_files(group: NodeGroup, ledger: Ledger, rng: random.Random, *, through: str) -> None:
-    for number, size in enumerate((40_000, 5_000_000)):
+    for number, size in enumerate((66_000, 5_000_000)):
         assert await group.put(through, f"/large/{number}", rng.randbytes(size), ledger, f"large-{number}")

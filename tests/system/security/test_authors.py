@@ -93,7 +93,7 @@ def test_mount_records_its_token(servers: Servers, fs: Client, tmp_path: Path) -
 
 def test_every_kind_of_write_has_an_author(servers: Servers, fs: Client) -> None:
     since = fs.mkdir("/kinds").revision
-    for size in (1, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
+    for size in (1, limits.INLINE_FILE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
         fs.write("/kinds/f", bytes(size))
     fs.append("/kinds/f", b"x")
     fs.set_metadata("/kinds/f", {"k": "v"})

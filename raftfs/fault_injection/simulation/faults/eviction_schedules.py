@@ -31,7 +31,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef, CommitFile, Placement, Remove, SetSettings, UploadBegin, UploadChunk
 
 _FILE_PATH: Final = "/scripted"
-_CHUNK_DATA: Final = block_content("36000.scripted")
+_CHUNK_DATA: Final = block_content("66000.scripted")
 _DIGEST: Final = hash_chunk(_CHUNK_DATA)
 _STEP_TIMEOUT_S: Final = 20.0
 _POLL_INTERVAL_S: Final = 0.01

@@ -21,7 +21,7 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state.commands import Append, CommitFile, Copy
 
-_BLOCK_NAMES: Final = ("33000.a", "33000.b", "34000.c", "40000.d", "70000.e")  # each exceeds INLINE_BYTES_MAX
+_BLOCK_NAMES: Final = ("66000.a", "66000.b", "67000.c", "68000.d", "70000.e")  # each is too long for the log
 _LONG_BLOCK_NAME: Final = "1050000.f"  # long enough for a composed file to reference its chunk
 APPENDED_BYTES_MAX: Final = 3000  # the largest block that is stored in the log
 _SHORT_BLOCK_NAMES: Final = ("2500.g", "3000.h")  # once appended, these become a chunk when a longer block follows

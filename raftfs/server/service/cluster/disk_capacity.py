@@ -222,8 +222,8 @@ class FullDiskPolicy:
                 f"Start {name}, replace it if it is lost (raftfs cluster replace {name}), or enlarge the witness's disk"
             )
         return StorageFull(
-            f"the witness {table.witness} has no space left for the second replica of large files, and {cause}. Files "
-            f"over {limits.INLINE_BYTES_MAX // 1024} KiB are rejected rather than stored on one machine. {advice}",
+            f"the witness {table.witness} has no space left for the second replica of large files, and {cause}. They "
+            f"are rejected rather than stored on one machine. {advice}",
             outcome="not_applied",
         )
 

@@ -218,7 +218,8 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     def _export_small_file(self, names: list[str], version: VersionRow, data: bytes) -> ExportedEntry:
         """Export a file whose bytes are in a single row, which is the common case."""
         chunks = (ChunkRef(blake3(data).digest(), len(data)),) if data else ()
-        include_data = self.since is not None and version.rev_from > self.since
+        is_new = self.since is not None and version.rev_from > self.since
+        include_data = is_new and version.size <= limits.INLINE_BYTES_MAX  # a standby in any format can take that much
         return ExportedEntry(
             namespace.to_stat(self._full_path(names), version), 0, chunks, False, data if include_data else None
         )

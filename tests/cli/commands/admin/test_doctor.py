@@ -112,7 +112,7 @@ def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
     count = 0
     with cluster.client() as client:
         while not stop.is_set():
-            client.write(f"/f{count % 8}", os.urandom(limits.INLINE_BYTES_MAX + 1))
+            client.write(f"/f{count % 8}", os.urandom(limits.INLINE_FILE_BYTES_MAX + 1))
             count += 1
     return count
 

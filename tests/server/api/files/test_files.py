@@ -47,7 +47,7 @@ async def test_file_can_be_created_read_replaced_and_deleted(api: ApiDriver) -> 
     assert (response.status, response.problem["code"]) == (404, "not_found")
 
 
-@pytest.mark.parametrize("size", [0, 1, 32 * 1024, 32 * 1024 + 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 12345])
+@pytest.mark.parametrize("size", [0, 1, 65_535, 65_536, CHUNK_BYTES, 2 * CHUNK_BYTES + 12345])
 @pytest.mark.parametrize("chunked", [False, True])
 async def test_content_round_trips_unchanged(url: str, http: aiohttp.ClientSession, size: int, chunked: bool) -> None:
     data = os.urandom(size)
@@ -165,7 +165,7 @@ async def test_read_waiting_for_a_frozen_peer_fails_at_its_deadline(
     tmp_path: Path, http: aiohttp.ClientSession
 ) -> None:
     async with InProcessCluster(tmp_path, nodes=3) as cluster:
-        async with http.put(f"{cluster.urls[0]}/v1/files/f", data=os.urandom(50_000)) as response:
+        async with http.put(f"{cluster.urls[0]}/v1/files/f", data=os.urandom(70_000)) as response:
             assert response.status == 201
         for file in (tmp_path / "n1" / "chunks").glob("??/*"):
             file.unlink()

@@ -21,7 +21,7 @@ async def test_writes_of_every_size_keep_the_identity_from_format_6_on(tmp_path:
     async with InProcessCluster(tmp_path, nodes=1, version=version) as cluster, AsyncClient(cluster.urls) as fs:
         first = await fs.write("/f", b"")
         written = []
-        for size in (1, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
+        for size in (1, limits.INLINE_FILE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
             written.append(await fs.write("/f", rng.randbytes(size), in_place=True))
         written.append(await fs.compose("/f", [b"patch", Slice("/f", 5)], in_place=True))
         written.append(await fs.stat("/f"))

@@ -101,7 +101,12 @@ FAILING_OPERATIONS: list[tuple[dict[str, Any], int, str, str]] = [
     ),
     ({"op": "write", "path": "/f", "upload": "x", "size": 1}, 400, "invalid_request", "do[1]: 'x' is not a valid"),
     ({"op": "write", "path": "/f", "upload": 32 * "x", "size": 1}, 404, "upload_not_found", "do[1]: there is no"),
-    ({"op": "write", "path": "/f", "text": (limits.INLINE_BYTES_MAX + 1) * "x"}, 400, "invalid_request", "do[1]: size"),
+    (
+        {"op": "write", "path": "/f", "text": (limits.INLINE_FILE_BYTES_MAX + 1) * "x"},
+        400,
+        "invalid_request",
+        "do[1]: size",
+    ),
     ({"op": "fly", "path": "/f"}, 400, "invalid_request", "do.1: 'op' must be one of 'write'"),
     (
         {"op": "mkdir", "path": "/f", "colour": "red"},

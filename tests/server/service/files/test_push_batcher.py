@@ -14,7 +14,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import SetPlacement
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
-SIZE = 40_000
+SIZE = 70_000
 COUNT = 3  # the first write goes alone, and the others fill a batch
 
 

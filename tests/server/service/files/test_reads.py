@@ -51,7 +51,7 @@ async def test_small_range_reads_load_a_chunk_once_and_the_cache_is_bounded(tmp_
         assert isinstance(store, RecordingStore)
         assert store.read == [FIRST]
         for number in range(limits.READ_RECENT_CHUNKS_MAX + 1):
-            await three.put(f"/g{number}", os.urandom(limits.INLINE_BYTES_MAX + 1))
+            await three.put(f"/g{number}", os.urandom(limits.INLINE_FILE_BYTES_MAX + 1))
             await until(lambda: three.digests("n2") == three.digests("n1"))
             opened = await files.open(f"/g{number}", LINEAR)
             assert [piece async for piece in opened.read(0, 1)]

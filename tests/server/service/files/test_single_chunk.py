@@ -36,7 +36,7 @@ def logged(cluster: FakeCluster) -> list[type[Command]]:
     return [type(decode_envelope(command).command) for _, command in cluster.log.entries]
 
 
-@pytest.mark.parametrize("size", [limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES])
+@pytest.mark.parametrize("size", [limits.INLINE_FILE_BYTES_MAX + 1, limits.CHUNK_BYTES])
 @pytest.mark.parametrize("name", [None, "resumable"])
 async def test_it_takes_one_log_entry_and_no_read_barrier(three: FakeCluster, size: int, name: str | None) -> None:
     data = os.urandom(size)

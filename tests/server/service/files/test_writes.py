@@ -39,7 +39,9 @@ def test_every_rejection_code_maps_to_an_error() -> None:
 
 
 @pytest.mark.sample(5)
-@pytest.mark.parametrize("size", [0, 1, limits.INLINE_BYTES_MAX, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES])
+@pytest.mark.parametrize(
+    "size", [0, 1, limits.INLINE_FILE_BYTES_MAX, limits.INLINE_FILE_BYTES_MAX + 1, limits.CHUNK_BYTES]
+)
 @pytest.mark.parametrize("announced", [True, False])
 async def test_files_of_boundary_sizes_are_readable_on_every_node(
     three: FakeCluster, size: int, announced: bool
@@ -49,7 +51,7 @@ async def test_files_of_boundary_sizes_are_readable_on_every_node(
     assert (stat.size, created) == (size, True)
     for name in three.names:
         assert await three.read(name, "/f") == data
-    assert bool(three.digests("n1")) == (size > limits.INLINE_BYTES_MAX)
+    assert bool(three.digests("n1")) == (size > limits.INLINE_FILE_BYTES_MAX)
 
 
 async def test_a_large_file_is_on_every_node(three: FakeCluster) -> None:
@@ -349,7 +351,7 @@ async def test_ack_all_is_rejected_unless_every_member_is_reachable(three: FakeC
         await three.leader.files.stat("/g", LINEAR)
 
 
-@pytest.mark.parametrize("size", [0, 50_000])
+@pytest.mark.parametrize("size", [0, 70_000])
 async def test_ack_all_waits_for_the_log_entry_on_every_member(three: FakeCluster, size: int) -> None:
     """A member that has the chunks but not the entry would not have the file."""
     three.log.slow.add("n3")

@@ -48,7 +48,7 @@ async def _pass_time(three: FakeCluster, seconds: float, rng: random.Random) -> 
 async def _race_upload_with_collection(three: FakeCluster, path: str, rng: random.Random) -> bytes:
     """Upload a chunk that is about to be collected, and return its digest. The peers store it again, but their
     responses are delayed for almost half the grace period."""
-    data = rng.randbytes(limits.INLINE_BYTES_MAX + 1)
+    data = rng.randbytes(limits.INLINE_FILE_BYTES_MAX + 1)
     await _leave_orphan_chunks(three, data)
     await _pass_time(three, GRACE_S * rng.uniform(0.5, 1.5), rng)
     peers = [name for name in three.names if name != three.log.leader]
@@ -101,7 +101,7 @@ async def test_longest_grace_period_applies_to_all_members(three: FakeCluster) -
     """The leader relies on its own grace period, so its peers must retain chunks for that long."""
     three.settings["chunk_grace_s"] = 1.0
     collector = (await three.restart("n2")).collector
-    await _leave_orphan_chunks(three, os.urandom(limits.INLINE_BYTES_MAX + 1))
+    await _leave_orphan_chunks(three, os.urandom(limits.INLINE_FILE_BYTES_MAX + 1))
     await until(lambda: len(three.digests("n2")) == 1)
     await collector.run_round()
     three.clock.advance(GRACE_S / 2)
@@ -152,7 +152,7 @@ async def test_slow_reader_keeps_its_chunks_after_they_become_unreferenced(three
 
 async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -> None:
     """The node acknowledged a chunk, then was cut off for longer than the grace period before learning of the file."""
-    await three.put("/f", os.urandom(limits.INLINE_BYTES_MAX + 1))
+    await three.put("/f", os.urandom(limits.INLINE_FILE_BYTES_MAX + 1))
     data = os.urandom(1000)
     three.stores["n3"].put(hash_chunk(data), data)
     await three.services["n3"].collector.run_round()
@@ -165,7 +165,7 @@ async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -
 
 async def _make_chunk_due(three: FakeCluster, name: str) -> bytes:
     """Return the data of an unreferenced chunk that the member's next round would delete."""
-    data = bytes(limits.INLINE_BYTES_MAX + 1)
+    data = bytes(limits.INLINE_FILE_BYTES_MAX + 1)
     three.stores[name].put(hash_chunk(data), data)
     await three.services[name].collector.run_round()
     three.clock.advance(GRACE_S + 1)
@@ -208,7 +208,7 @@ async def test_untrusted_state_decides_no_deletion_here_or_on_a_peer(three: Fake
 
 
 async def test_list_of_referenced_chunks_for_a_peer_includes_every_committed_one(three: FakeCluster) -> None:
-    data = bytes(limits.INLINE_BYTES_MAX + 1)
+    data = bytes(limits.INLINE_FILE_BYTES_MAX + 1)
     digest = hash_chunk(data)
     three.log.slow.add("n2")
     await three.put("/f", data)
@@ -217,7 +217,7 @@ async def test_list_of_referenced_chunks_for_a_peer_includes_every_committed_one
 
 @pytest.mark.parametrize("is_rewritten", [False, True], ids=["in the database", "rewritten into the WAL"])
 async def test_without_verified_reads_a_corrupt_page_deletes_no_chunk(tmp_path: Path, is_rewritten: bool) -> None:
-    data = random.Random(1).randbytes(limits.INLINE_BYTES_MAX + 1)
+    data = random.Random(1).randbytes(limits.INLINE_FILE_BYTES_MAX + 1)
     digest = hash_chunk(data)
     database = tmp_path / "n1" / "state.db"
     async with fake_cluster(tmp_path, 1, verify_reads=False) as single:

@@ -123,7 +123,7 @@ async def test_writes_during_rebalancing_and_removal_are_not_lost(tmp_path: Path
 
     async def write(cluster: FakeCluster) -> None:
         while True:
-            path, data = f"/{len(written)}", os.urandom(limits.INLINE_BYTES_MAX + 1)
+            path, data = f"/{len(written)}", os.urandom(limits.INLINE_FILE_BYTES_MAX + 1)
             await cluster.put(path, data)
             written[path] = data
 

@@ -16,7 +16,7 @@ from tests.server.service.chunk_replication.counting_store import CountingStore
 from tests.server.service.placed_chunks import store_on
 from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 
-DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)
+DATA = os.urandom(limits.INLINE_FILE_BYTES_MAX + 1)
 DIGEST = hash_chunk(DATA)
 OWNERS = ["n2", "n3", "n4"]
 NON_OWNERS = ["n1", "n5"]

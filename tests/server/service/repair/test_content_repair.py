@@ -155,7 +155,7 @@ async def test_append_that_copies_corrupt_bytes_does_not_diverge_the_states(thre
 
 async def test_append_compaction_replaces_corrupt_bytes(three: FakeCluster) -> None:
     flip_bit(three, ["n1", "n2"], FILES["/1"])
-    small, large = os.urandom(4000), os.urandom(limits.INLINE_BYTES_MAX + 1)
+    small, large = os.urandom(4000), os.urandom(limits.INLINE_FILE_BYTES_MAX + 1)
     await append(three, "/1", small)
     await append(three, "/1", large)
     await until(lambda: count_corrupt_on_disk(three, "n2") == 0)

@@ -130,7 +130,7 @@ def test_commit_onto_a_directory_or_below_a_file_is_rejected(tree: Driver) -> No
         CommitFile("/f", 2, data=b"abc"),
         CommitFile("/f", -1, data=b""),
         CommitFile("/f", limits.FILE_BYTES_MAX + 1, upload=1),
-        CommitFile("/f", limits.INLINE_BYTES_MAX + 1, data=bytes(limits.INLINE_BYTES_MAX + 1)),
+        CommitFile("/f", limits.INLINE_FILE_BYTES_MAX + 1, data=bytes(limits.INLINE_FILE_BYTES_MAX + 1)),
         CommitFile("/f", 0, data=b"", content_type="x" * 256),
         CommitFile("/f", 0, data=b"", content_type="text/plain\r\nX: y"),
         CommitFile("/f", 0, data=b"", metadata={"k": "v" * limits.METADATA_BYTES_MAX}),

@@ -178,7 +178,7 @@ class UploadService:
             if isinstance(command, CommitFile) and not is_part and self._is_single_chunk(command, body, write, name):
                 result = await self._put_single_chunk(command, body, sha256, write, name)
             else:
-                head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
+                head = b"" if is_part else await body.read_head(self._inline_bytes_max(command, body))
                 if body.ended and not is_part:
                     result = await self._put_inline(command, head, sha256, write)
                 else:
@@ -189,6 +189,13 @@ class UploadService:
         if result.stat is not None:
             await self._proposer.await_ack_all_if_requested(write, result)
         return result
+
+    def _inline_bytes_max(self, command: CommitCommand, body: UploadBody) -> int:
+        """Appends have the lower limit because they are stored in rows, and so does a body that may turn out to be
+        large: what is read to find that out cannot be resumed."""
+        if isinstance(command, CommitFile) and body.size is not None and self._proposer.fits_into_command(body.size):
+            return limits.INLINE_FILE_BYTES_MAX
+        return limits.INLINE_BYTES_MAX
 
     async def _put_inline(
         self, command: CommitCommand, data: bytes, sha256: bytes | None, write: WriteOptions
@@ -202,7 +209,7 @@ class UploadService:
     def _is_single_chunk(self, command: CommitFile, body: UploadBody, write: WriteOptions, name: str | None) -> bool:
         """Return True if the body is one chunk, and the local state suggests neither an earlier attempt nor a
         rejection. That state may be stale, which is harmless: the state machine checks both again."""
-        if body.size is None or not limits.INLINE_BYTES_MAX < body.size <= limits.CHUNK_BYTES:
+        if body.size is None or body.size > limits.CHUNK_BYTES or self._proposer.fits_into_command(body.size):
             return False
         if not self._single_chunks.is_supported:
             return False

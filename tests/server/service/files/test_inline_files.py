@@ -1,0 +1,47 @@
+"""Since format 8, the log carries a file of up to 65,535 bytes."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from raftfs import errors, limits
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.files.slices import Slice
+from raftfs.server.state.commands import Append, ChunkRef, CommitFile, SwitchFormat
+from tests.support.three_services import FakeCluster, fake_cluster
+
+DATA = os.urandom(limits.INLINE_FILE_BYTES_MAX)
+
+
+async def test_the_limit_rises_with_the_format_and_a_retry_is_recognized_across_the_switch(tmp_path: Path) -> None:
+    keyed = WriteOptions(key="k")
+    async with fake_cluster(tmp_path, version=7) as three:
+        with pytest.raises(errors.InvalidRequest):
+            await three.leader.proposer.propose(CommitFile("/f", len(DATA), data=DATA))
+        await three.put("/old", DATA, write=keyed)
+
+        await three.leader.proposer.propose(SwitchFormat(7, 8))
+        assert (await three.commit("/old", DATA, write=keyed)).replayed
+        await three.put("/new", DATA[::-1])
+        assert three.digests("n1") == {hash_chunk(DATA)}
+        assert await three.read("n2", "/new") == DATA[::-1]
+
+
+async def test_an_export_shows_it_as_a_chunk_which_a_standby_in_any_format_accepts(three: FakeCluster) -> None:
+    await three.put("/f", DATA)
+    (entry,) = three.leader.reader.export("/f", limit=1, since=0).entries
+    assert entry.chunks == (ChunkRef(hash_chunk(DATA), len(DATA)),)
+    assert entry.data is None
+
+
+async def test_it_can_be_patched_and_extended(three: FakeCluster) -> None:
+    await three.put("/f", DATA)
+    parts = [Slice("/f", 0, 50_000), b"new", Slice("/f", 50_003)]
+    await three.leader.composer.compose(CommitFile("/patched", 0), parts, WriteOptions())
+    await three.leader.proposer.propose(Append("/f", len(DATA), DATA))
+    assert await three.read("n2", "/patched") == DATA[:50_000] + b"new" + DATA[50_003:]
+    assert await three.read("n2", "/f") == 2 * DATA
