@@ -33,6 +33,7 @@ from raftfs.common.protocol.upload_names import Owner
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import (
     BadAnswer,
+    ChunkUnavailable,
     Conflict,
     DeadlineExceeded,
     IsADirectory,
@@ -216,7 +217,10 @@ class MountClient(AsyncClient):
         async def consume(response: NodeResponse) -> tuple[EntryAtRevision, bytes] | None:
             url = str(response.url)
             entry = responses.parse_entry(path, response.headers, url)
-            if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
+            if (
+                entry.size > limits.MOUNT_SMALL_FILE_BYTES_MAX
+                or len(data := await read_response(response)) != entry.size
+            ):
                 return None
             revision = responses.parse_store_revision(response.headers, url)
             return _observe(entry, revision, sent_s, response), data
@@ -226,6 +230,8 @@ class MountClient(AsyncClient):
         try:
             request = Request("GET", encoding.file_url_path(path), headers={LOOKUP: "true"})
             return await self._transport.send(request, consume)
+        except ChunkUnavailable:  # only reading the file has to fail
+            return None
         except TRANSIENT_ERRORS:
             raise
         except RaftfsError:

@@ -12,7 +12,7 @@ from raftfs.interfaces.mount.cache.validation import CacheValidator
 from raftfs.interfaces.mount.store_client import TRANSIENT_ERRORS, MountClient
 
 _PAGE_ENTRIES: Final = 1000
-_MISSES_MIN: Final = 4  # cache misses before the first page is fetched
+_MISSES_MIN: Final = 2  # cache misses before the first page is fetched
 _MISSES_MAX: Final = 256  # the threshold doubles per page: more misses show that it was of little use
 _DIRECTORIES_MAX: Final = 256
 

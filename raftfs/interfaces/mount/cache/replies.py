@@ -74,10 +74,11 @@ def encode_attributes(node: Inode, owner: Owner, *, may_write: bool) -> bytes:
     shown = file_mode(node, owner) & (~0 if may_write else ~0o222)
     atime_ns, mtime_ns, ctime_ns = file_times(node)
     has_name = node.parent is not None or node.node_id == abi.ROOT_NODE_ID
+    size = node.size
     return abi.ATTRIBUTES.pack(
-        node.st_ino, node.size, -(-node.size // _BLOCK_BYTES),
-        *(time_ns // _SECOND_NS for time_ns in (atime_ns, mtime_ns, ctime_ns)),
-        *(time_ns % _SECOND_NS for time_ns in (atime_ns, mtime_ns, ctime_ns)),
+        node.st_ino, size, -(-size // _BLOCK_BYTES),
+        atime_ns // _SECOND_NS, mtime_ns // _SECOND_NS, ctime_ns // _SECOND_NS,
+        atime_ns % _SECOND_NS, mtime_ns % _SECOND_NS, ctime_ns % _SECOND_NS,
         shown, int(has_name), file_uid(node, owner), file_gid(node, owner), node.attributes.device or 0,
         _PREFERRED_IO_BYTES, 0,
     )  # fmt: skip

@@ -66,6 +66,8 @@ class FileVersionReader:
 
     def read_cached(self, start: int, stop: int) -> memoryview | None:
         """Like ``read``, but return None instead of waiting. Data from a single cached block is not copied."""
+        if len(self._last_fetch[1]) == self.observed.entry.size:
+            return memoryview(self._last_fetch[1])[start:stop]
         number, offset = divmod(start, BLOCK_BYTES)
         if offset + stop - start > BLOCK_BYTES or (data := self._blocks.data(number)) is None:
             return self._read_from_disk_now(start, stop)

@@ -109,7 +109,7 @@ class OpenFiles:
             should_fetch = not (
                 _is_writable_open(flags) or node.ref_count or node.page_cache_revision == node.entry.contents_revision
             )
-            if should_fetch and 0 < node.size <= limits.INLINE_BYTES_MAX:
+            if should_fetch and 0 < node.size <= limits.MOUNT_SMALL_FILE_BYTES_MAX:
                 data = await self._view.fetch_small_file(node)
                 fetched = None if data is None else (node.entry.contents_revision, data)
             has_name = await self._view.revalidate(node, call.started_s)
@@ -119,7 +119,7 @@ class OpenFiles:
         if fetched is not None:
             self._ensure_content(node).cache_version_data(*fetched)
         if not flags & os.O_TRUNC:
-            return self.open_inode(node, flags)
+            return self.open_inode(node, flags, was_fetched=fetched is not None and not _is_open(node))
         if not _is_writable_open(flags) and node in self._running_programs.values():
             raise FuseError(errno.ETXTBSY)  # for O_RDONLY, the kernel checks this only after the truncation
         node.ref_count += 1  # an unlinked file keeps its truncation only while it counts as open
@@ -144,14 +144,16 @@ class OpenFiles:
             self.redirections.note_truncation(node, handle, thread, earlier_descriptors)
         return reply
 
-    def open_inode(self, node: Inode, flags: int) -> bytes:
-        """Open a file, and return the OPEN reply with its new handle."""
+    def open_inode(self, node: Inode, flags: int, *, was_fetched: bool = False) -> bytes:
+        """Open a file, and return the OPEN reply with its new handle. ``was_fetched``: it is not open yet, and this
+        call has fetched its version, so the kernel may have the right attributes even without any pages."""
         content = self._ensure_content(node)
         node.ref_count += 1
         node.writers += _is_writable_open(flags)
         is_cached = node.page_cache_revision == node.entry.contents_revision and not node.alias_ids
         is_reading = not (_is_writable_open(flags) or flags & os.O_TRUNC)
-        self._view.kernel.note_open(node, is_unchanged=is_cached and is_reading)
+        is_confirmed = is_cached or (was_fetched and not node.alias_ids)
+        self._view.kernel.note_open(node, is_unchanged=is_confirmed and is_reading)
         node.page_cache_revision = node.entry.contents_revision
         if not is_cached and not _is_writable_open(flags):
             content.prefetch()
