@@ -91,11 +91,11 @@ async def test_small_files_are_found_in_bundles_after_moves_and_copies(
 
 async def test_chunks_are_downloaded_in_batches_and_patched_ones_singly(tmp_path: Path, client: AsyncClient) -> None:
     for number in range(40):
-        await client.write(f"/{number}", random.Random(number).randbytes(40_000))
+        await client.write(f"/{number}", random.Random(number).randbytes(70_000))
     await client.compose("/7", [Slice("/7", 0, 5), b"patch", Slice("/7", 10)])
     async with InterceptingClient(client.options.endpoints) as reader:
         done = await backup.create(reader, tmp_path / "b")
-        assert (done.new_objects, done.new_bytes, reader.reads) == (40, 40 * 40_000, 1)
+        assert (done.new_objects, done.new_bytes, reader.reads) == (40, 40 * 70_000, 1)
     assert passes_verification(tmp_path / "b")
 
 

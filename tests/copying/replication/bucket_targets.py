@@ -18,7 +18,7 @@ from tests.copying.replication.standby_checker import read_tree
 
 ONE_CHUNK_ONLY = [ScheduledRateLimit(10)]  # the first chunk is sent immediately; a second would wait for days
 
-MEDIUM, LARGE = 40_000, 2 * limits.CHUNK_BYTES + 5
+MEDIUM, LARGE = 70_000, 2 * limits.CHUNK_BYTES + 5
 
 
 @pytest.fixture
