@@ -24,7 +24,7 @@ ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--without", "--timeout", "--no-direct")
 PROVIDER_FILES = ("ca", "keys_file")
 NOT_FOUND = 3
-"""The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""
+"""The exit code of ``raftfs replicate status`` for a cluster that has never followed another one."""
 _SERVICE_GRANTS = {
     "raftfs_backups": ("backup-{}", ["reader:/"]),
     "raftfs_replicators": ("replicator-{}", ["admin:/"]),  # makes its site a standby
@@ -406,7 +406,7 @@ def provider_problems(providers: Sequence[Mapping[str, Any]], secrets: object, i
 
 
 def pair(asked: Sequence[Mapping[str, Any]], cluster: str) -> dict[str, Any]:
-    """Return how two sites stand. ``asked``: the results of ``raftfs follow --status --json`` for this site, whose id
+    """Return how two sites stand. ``asked``: the results of ``raftfs replicate status --json`` for this site, whose id
     is ``cluster``, and for the other one.
 
     ``here`` and ``there``: the ``id`` of each, its ``status`` ({} if it has none), and its ``state``: ``silent``,

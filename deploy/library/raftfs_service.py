@@ -37,7 +37,7 @@ class Inputs:
 
     def have_changed(self, planned: Mapping[str, str]) -> bool:
         wanted = self._digest(planned)
-        # The saved files reveal manual edits, with which somebody may have restarted the service.
+        # The saved files reveal manual edits, with which an operator may have restarted the service.
         return wanted != _read(self._applied).strip() or wanted != self._digest(self._saved_texts())
 
     def record(self) -> None:

@@ -40,6 +40,8 @@ SOURCES = {
     "dashboard": ("raftfs/server/dashboard/static/**/*.html",),
 }
 
+OTHER_FILES_WITH_MESSAGES = ("deploy/**/*.py", "deploy/**/*.yml", "raftfs/server/dashboard/static/**/*.js")
+
 FILES_WITH_OTHER_OPTIONS = (
     "raftfs/fault_injection/",  # its programs have their own parsers
     "raftfs/server/api/access/share_pages.py",  # CSS variables
@@ -124,7 +126,8 @@ def listed_options(command: Any) -> set[str]:
 
 
 def test_messages_recommend_only_listed_commands() -> None:
-    found = [problem for path in modules() for problem in problems_in_file(path)]
+    others = [path for pattern in OTHER_FILES_WITH_MESSAGES for path in ROOT.glob(pattern)]
+    found = [problem for path in modules() + others for problem in problems_in_file(path)]
     assert not found, "\n".join(found)
 
 

@@ -1,6 +1,6 @@
 ---
 # Restarts a server without data (a frontend, or an endpoint for another protocol) if necessary. The play has `serial: 1`, so
-# that the other servers go on answering. raftfs_service: as in wanted.yml; raftfs_service_port: the port of the server;
+# that the other servers stay available. raftfs_service: as in wanted.yml; raftfs_service_port: the port of the server;
 # raftfs_service_ready: the path of its readiness check.
 - name: Check whether the service needs a restart
   ansible.builtin.import_tasks: wanted.yml
