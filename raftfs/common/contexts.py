@@ -1,7 +1,7 @@
 """The context of everything that does not belong to the current request (docs/design/requests.md#context-variables).
 
 asyncio copies the current context variables into each new task, timer, callback and connection. Those of a request hold
-its caller, its lease and its pending authorization, which must never apply to another request.
+its caller, its lease and the stamps that it has received, which must never apply to another request.
 """
 
 from __future__ import annotations

@@ -203,7 +203,8 @@ class RequestBody:
 
     def release(self) -> None:
         """Free the buffer. The body is no longer replayable afterwards. A running iterator keeps its own reference."""
-        self._count(0)
+        if self._counted_bytes:
+            self._count(0)
         self._buffered = []
         self.replayable = False
         self.on_buffered_slowly = None

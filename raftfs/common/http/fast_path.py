@@ -9,7 +9,6 @@ which resumes the attempt in progress.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol, TypeAlias, cast
 
@@ -77,9 +76,11 @@ class FastPathCall:
 
     def begin(self, fast_path: FastPathHandler) -> bool:
         """Offer the request to the fast path. Return False if it is declined."""
-        with suppress(RaftfsError):  # the slow path finds the same error, and rejects the request
+        try:
             if self._dispatcher.try_route_for_fast_path(self.request) and self.request.timeout_s > _WAIT_S_MAX:
                 self._resume = fast_path.take(self)
+        except RaftfsError:
+            pass  # the slow path finds the same error, and rejects the request
         if self._resume is None:
             self.request.route = "none"
             return False

@@ -204,6 +204,7 @@ _PREFIX_ROUTES: Final = [
     for name, (above, parameter, _) in ((name, route.path.partition("{path}")) for name, route in ROUTES.items())
     if parameter
 ]
+_FIXED_ROUTES: Final = {route.path: name for name, route in ROUTES.items() if not (route.pattern or "{" in route.path)}
 _ALL_ROUTES_REGEX: Final = re.compile("|".join(map(_route_regex, ROUTES.values())), re.DOTALL)
 ROUTES_WITH_SUBJECT: Final = {name for name, route in ROUTES.items() if re.search("{(id|name)}", route.path)}
 """Routes whose parameter is recorded as the request's subject in the audit log."""
@@ -214,6 +215,8 @@ _API_PREFIXES_TEXT: Final = ", ".join(
 
 def find_route(path: str) -> tuple[str, str]:
     """Return the name of the matching route and its still-encoded parameter. Raises NoSuchRoute."""
+    if path in _FIXED_ROUTES:
+        return _FIXED_ROUTES[path], ""
     for prefix, size, name in _PREFIX_ROUTES:  # faster than the regex, and matches most requests
         if path.startswith(prefix):
             # Generated clients encode an absolute path as one component. Two literal slashes stay an error, because

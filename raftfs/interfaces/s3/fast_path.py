@@ -187,7 +187,7 @@ class _PendingGet:
         is_head = self._call.request.is_head
         if not local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result):
             return False
-        if local_reads.is_crowded or (local_reads.is_starting_downloads and not is_head):
+        if local_reads.is_crowded or (not is_head and local_reads.is_starting_downloads):
             # It waits as long as its barrier. Sending such reads to a busy leader would make every barrier late.
             self._fast_path.slow_call_timer.discard(self._call)
         else:
@@ -236,6 +236,8 @@ class _PendingGet:
                 response = self._build_response(result.entry, result.body)
             elif (miss := parse_miss(dict(result.headers))) is not None:
                 response = self._build_miss_response(miss)
+        if response is not None:
+            self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
         self._finish(response)
 
     def _finish(self, response: tuple[int, bytes] | None) -> None:
@@ -243,7 +245,6 @@ class _PendingGet:
         if response is None:
             self._call.fall_back_to_slow_path()
         else:
-            self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
             self._call.relay_raw_response(*response)
 
     def _is_key_valid(self) -> bool:

@@ -36,6 +36,7 @@ class Window:
         self._strained_least = float(traits.least)  # falls to a quarter of ``_least`` while requests are very slow
         self._most = max(traits.least, per_worker(traits.most))
         self._latency_s = traits.latency_s
+        self._places_per_completion_min = min(traits.latency_s / ADMISSION_LATENCY_S, 1.0)
         self._keeps_place = traits.keeps_place
         self._fastest_s = math.inf  # of the requests since the window was last empty
         self.running: set[Ticket] = set()
@@ -71,11 +72,14 @@ class Window:
         return len(self.running) - self._waiting_for_clients
 
     def has_capacity(self, now_s: float, is_strained: bool) -> bool:
-        if len(self.running) < self._floor(is_strained):
+        running_count = len(self.running)
+        if running_count < self._floor(is_strained):
             return True
         self._completions *= math.exp((self._decayed_s - now_s) / ADMISSION_LATENCY_S)
         self._decayed_s = now_s
-        if len(self.running) >= self.size(is_strained) and now_s - self._recounted_s >= ADMISSION_CHECK_S:
+        if running_count < self._most and running_count < self._completions * self._places_per_completion_min:
+            return True  # below any possible ``size``, which is too slow to compute for each small request
+        if running_count >= self.size(is_strained) and now_s - self._recounted_s >= ADMISSION_CHECK_S:
             self.recount(now_s, is_strained, is_loop_busy=True)
         return self._counted < self.size(is_strained)
 
@@ -93,8 +97,9 @@ class Window:
         self._counted -= ticket.is_counted
         if is_completed:  # a slow one counts less, or a batch that completes together would sustain its own size
             latency_s = now_s - ticket.since_s
-            self._completions += ADMISSION_LATENCY_S / max(latency_s, ADMISSION_LATENCY_S)
-            self._fastest_s = min(self._fastest_s, latency_s)
+            self._completions += ADMISSION_LATENCY_S / latency_s if latency_s > ADMISSION_LATENCY_S else 1.0
+            if latency_s < self._fastest_s:
+                self._fastest_s = latency_s
             self._adjust_strained_least((ticket.waited_s or 0.0) + latency_s)
         if not self.running:
             self._fastest_s = math.inf
@@ -103,7 +108,7 @@ class Window:
         """A very slow cluster needs many requests for its batching, but must finish them within seconds."""
         if total_s > _SLOW_S:
             self._strained_least = max(self._strained_least - 1, self._least // 4, _PLACES_MIN)
-        else:
+        elif self._strained_least < self._least:
             self._strained_least = min(self._strained_least + _RISE_PLACES, self._least)
 
     def recount(self, now_s: float, is_strained: bool, *, is_loop_busy: bool) -> None:

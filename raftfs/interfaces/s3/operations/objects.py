@@ -263,7 +263,8 @@ async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
 
 def parse_range(request: S3Request) -> RequestedRange:
     """Return the part that the Range header selects. Like AWS, ignore a header that is not a single valid range."""
-    return RequestedRange(parse_byte_range_leniently(request.headers.get("Range")))
+    header = request.headers.get("Range")
+    return _WHOLE_OBJECT if header is None else RequestedRange(parse_byte_range_leniently(header))
 
 
 def _parse_part_number(call: S3Call) -> int | None:
