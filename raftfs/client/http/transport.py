@@ -336,7 +336,7 @@ class Transport:
         timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
             with (
-                self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend),
+                self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend, direct=direct),
                 self._abandon_if_stalled(request, endpoint, idle_s, deadline, timeout.expire),
             ):
                 if pending is not None:
@@ -391,7 +391,7 @@ class Transport:
                     url = request.url(endpoint, direct=direct)
                     with (
                         self._extend_timeout_while_alive(
-                            request, endpoint, idle_s, deadline, watchdog.extend, watchdog
+                            request, endpoint, idle_s, deadline, watchdog.extend, watchdog, direct=direct
                         ),
                         self._abandon_if_stalled(request, endpoint, idle_s, deadline, watchdog.expire, watchdog),
                     ):
@@ -541,7 +541,7 @@ class Transport:
 
     def _extend_timeout_while_alive(
         self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
-        watchdog: IdleWatchdog | None = None,
+        watchdog: IdleWatchdog | None = None, *, direct: bool,
     ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
         """Return a context manager that extends an attempt's timeout beyond ``idle_s``: for a read while its server is
         alive, and for a write while its server replicates chunks. A HEAD is never slow, so it gets no extension."""
@@ -556,9 +556,12 @@ class Transport:
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
         reads_file = request.route is ROUTES["files"]
         on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
-        return LivenessWatch(
-            self.channel.liveness, endpoint, idle_s, needed, deadline.end_s, extend, on_transfer=on_transfer
-        )
+        end_s = deadline.end_s
+        if direct and needed is ProbeResult.READY and self.channel.router.is_follower(endpoint):
+            # A follower passes its probes even while it lacks the entries that a linearizable read waits for.
+            patience_s = self.channel.load.adjusted_timeout_s(limits.CLIENT_SHORTCUT_IDLE_S)
+            end_s = min(end_s, asyncio.get_running_loop().time() + patience_s)
+        return LivenessWatch(self.channel.liveness, endpoint, idle_s, needed, end_s, extend, on_transfer=on_transfer)
 
     def _count_replication_as_progress(self, request: Request, deadline: CallDeadline) -> None:
         """Count chunk transfers between members as progress, for this call and for calls waiting for a connection."""

@@ -47,6 +47,14 @@ class ReadBarrier:
             if not waiter.done():
                 waiter.set_exception(Unavailable(reason, retry_after_s=1.0))
 
+    def fail_if_leaderless(self) -> None:
+        """Fail the reads that wait for entries which no leader is sending. A member that is removed or cut off just
+        after it has obtained a read index would otherwise hold them until their deadlines."""
+        while self._waiting and self._leader_tracker.leaderless_s() > LEADERLESS_S_MAX:
+            waiter = self._waiting.pop()[2]
+            if not waiter.done():
+                waiter.set_exception(_no_quorum_error())
+
     async def wait(self, *, timeout_s: float) -> int:
         """Wait until every change acknowledged before the call is applied here, and return the read index. Raises
         Unavailable (no leader with a quorum, or a corrupt state) or DeadlineExceeded."""

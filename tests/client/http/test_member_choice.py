@@ -28,12 +28,14 @@ class ProxiedCluster:
         self._cluster, self._session = cluster, session
         self.proxies = {name: ScriptedServer([self._forwarder(name)]) for name in (*cluster.nodes, "frontend")}
         self.delays_s = dict.fromkeys(self.proxies, 0.0)
+        self.delays_probes = True
 
     def _forwarder(self, name: str) -> Step:
         node = self._cluster.nodes.get(name, self._cluster.nodes["n1"])
 
         async def forward(request: web.BaseRequest) -> web.StreamResponse:
-            await asyncio.sleep(self.delays_s[name])
+            if request.path != "/readyz" or self.delays_probes:
+                await asyncio.sleep(self.delays_s[name])
             async with self._session.get(node.url + request.raw_path) as response:
                 return web.Response(status=response.status, headers=response.headers, body=await response.read())
 
@@ -95,6 +97,16 @@ async def test_frozen_follower_costs_one_attempt_and_does_not_stop_direct_reads(
     site.delays_s |= {"n1": SLOW_S, "n2": 3600.0, "n3": 3600.0}
     reads = await site.count_reads(fs, 9)
     assert reads == {"n1": 7, "n2": 1, "n3": 1, "frontend": 2}
+
+
+async def test_follower_that_passes_its_probes_cannot_hold_a_read(site: ProxiedCluster, fs: AsyncClient) -> None:
+    site.delays_probes = False
+    site.delays_s |= {"n1": SLOW_S, "n2": 3600.0, "n3": 3600.0}
+    reads = Counter[str]()
+    async with asyncio.timeout(60):
+        while not reads["n2"] + reads["n3"]:
+            reads = await site.count_reads(fs, 1, timeout=600)
+    assert reads["frontend"] == 1
 
 
 async def test_members_are_ranked_again_after_a_failover(

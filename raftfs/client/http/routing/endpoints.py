@@ -109,6 +109,9 @@ class DirectRouter:
             return None
         return self._leader_url
 
+    def is_follower(self, member_url: str) -> bool:
+        return member_url != self._leader_url
+
     def discover_soon(self) -> None:
         """Discover the members with the next request, however few there have been."""
         self._requests = max(self._requests, limits.CLIENT_SHORTCUT_REQUESTS)
