@@ -14,9 +14,8 @@ from yarl import URL
 
 from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.http.resume import ResumableUpload
-from raftfs.common.http.routes import ROUTES, Delivery, Route, find_route
+from raftfs.common.http.routes import ROUTES, Delivery, Route, route_of
 from raftfs.common.protocol.write_frames import FramedWrite
-from raftfs.errors import NoSuchRoute
 from raftfs.limits import INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -61,7 +60,7 @@ class Request:
     route: Route = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "route", _route_of(self.target))
+        object.__setattr__(self, "route", route_of(self.target))
 
     @property
     def delivery(self) -> Delivery:
@@ -109,14 +108,6 @@ class Request:
 
     def url(self, endpoint: str, *, direct: bool = False) -> URL:
         return URL(endpoint + self.path_with_query(direct=direct), encoded=True)
-
-
-def _route_of(target: str) -> Route:
-    try:
-        name, _ = find_route(target)
-    except NoSuchRoute:  # the server reports it
-        return Route(target, {})
-    return ROUTES[name]
 
 
 def json_request(

@@ -215,6 +215,22 @@ _API_PREFIXES_TEXT: Final = ", ".join(
 
 def find_route(path: str) -> tuple[str, str]:
     """Return the name of the matching route and its still-encoded parameter. Raises NoSuchRoute."""
+    found = _match_route(path)
+    if found is None:
+        raise NoSuchRoute(f"there is no route {path!r}; the API is under {_API_PREFIXES_TEXT}")
+    return found
+
+
+def route_of(path: str) -> Route:
+    """Return the route by which a client sends a request. An unknown path goes to an endpoint, which rejects it."""
+    found = _match_route(path)
+    if found is None:
+        return Route(path, {})
+    name, _ = found
+    return ROUTES[name]
+
+
+def _match_route(path: str) -> tuple[str, str] | None:
     if path in _FIXED_ROUTES:
         return _FIXED_ROUTES[path], ""
     for prefix, size, name in _PREFIX_ROUTES:  # faster than the regex, and matches most requests
@@ -226,5 +242,5 @@ def find_route(path: str) -> tuple[str, str]:
             return name, path[size:]
     match = _ALL_ROUTES_REGEX.fullmatch(path)
     if match is None or match.lastindex is None:
-        raise NoSuchRoute(f"there is no route {path!r}; the API is under {_API_PREFIXES_TEXT}")
+        return None
     return _ROUTE_NAMES[match.lastindex - 1], match[match.lastindex]

@@ -10,9 +10,11 @@ from typing import TypeVar
 
 import pytest
 
+from raftfs.errors import Unavailable
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
+from raftfs.server.consensus.messages import ReadIndexAnswer
 from tests.server.consensus.harness.members import MemberGroup, running_members
 
 T = TypeVar("T")
@@ -106,5 +108,17 @@ def test_follower_applies_entries_immediately_for_a_read(tmp_path: Path) -> None
             await group.nodes[leader].propose(b"%d" % number, timeout_s=10)
             await group.nodes[follower].barrier(timeout_s=0.01)  # less than the interval at which it applies entries
             assert group.states[follower].commands[-1] == b"%d" % number
+
+    simulate(tmp_path, scenario)
+
+
+def test_read_fails_early_if_its_entries_never_follow_its_index(tmp_path: Path) -> None:
+    async def scenario(group: MemberGroup, leader: str, follower: str) -> None:
+        wire = group.transports[leader]
+        wire.is_lost = lambda peer, message: peer == follower and not isinstance(message, ReadIndexAnswer)
+        await group.nodes[leader].propose(b"unseen", timeout_s=10)
+        with pytest.raises(Unavailable):
+            await asyncio.wait_for(group.nodes[follower].barrier(timeout_s=30), 10)
+        assert wire.sent["ReadIndexAnswer"]
 
     simulate(tmp_path, scenario)

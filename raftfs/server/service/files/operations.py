@@ -49,6 +49,7 @@ from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
 from raftfs.server.service.files.reads import OpenFile, ReadGate
+from raftfs.server.service.files.work_budget import OverBudget, run_within_budget
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -59,7 +60,6 @@ from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersi
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
-from raftfs.server.state.storage.work_budget import OverBudget, run_within_budget
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
 T = TypeVar("T")

@@ -28,6 +28,7 @@ class InProcessTransport:
         self.is_isolated = False
         self.delay_s = 0.0  # of the messages that this node sends
         self.sent = Counter[str]()
+        self.is_lost: Callable[[str, m.Message], bool] = lambda peer, message: False
         self._wires = wires
         self._in_transit = deque[tuple[str, bytes]]()
         wires[name] = self
@@ -35,7 +36,7 @@ class InProcessTransport:
     def send(self, peer: str, message: m.Message) -> None:
         raw = m.encode(message)
         self.sent[type(message).__name__] += 1
-        if self.connected(peer):
+        if self.connected(peer) and not self.is_lost(peer, message):
             self._in_transit.append((peer, raw))
             if self.delay_s:
                 asyncio.get_running_loop().call_later(self.delay_s, self._deliver)
