@@ -68,7 +68,7 @@ export const capacityPage = new LivePage("Capacity", async () => {
       figures(["Used by large files", formatBytes(placement.used_bytes)], ["Capacity", bytesOrUnknown(placement.capacity_bytes)],
         ...placement.copies ? [["With one more member", bytesOrUnknown(placement.with_one_more_bytes)]] : [], // a full replica adds none
         ["Replication factor", describeCopies(placement.copies)]),
-      note("These sizes count each file once, without its replicas. Metadata and files of up to 32 KiB are on every member.")),
+      note("These sizes count each file once, without its replicas. Metadata and most files under 64 KiB are on every member.")),
     usage,
     ...status.witness ? [panel("Witness", null, figures(["Member", status.witness.id], ...witnessFigures(status.witness)),
       note("While a data node is down, the witness stores the second replica of new large files. The time assumes the write rate of the last hour."))] : [],
