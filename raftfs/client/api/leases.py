@@ -17,11 +17,11 @@ from raftfs.client.api import legacy
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.lease_waiter import LeaseWaiter
 from raftfs.client.api.namespace import C, Namespace, call
-from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http.cancellation import clean_up, create_or_undo
 from raftfs.client.http.encoding import quote_path
 from raftfs.common import paths
 from raftfs.compatibility.earlier_methods import is_overridden
+from raftfs.compatibility.earlier_names import EarlierAsyncNames
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.models.validation import build_model

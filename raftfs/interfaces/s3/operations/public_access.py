@@ -62,8 +62,8 @@ async def keeps_public_acl(call: S3Call) -> bool:
     """Return True if the key may publish the object, and False if ``public-read`` is to be dropped, because it has no
     effect. Otherwise, raise AccessDenied.
 
-    The nodes decide this for each write of a file (``service.ignored_acls``). This is for the ACLs that they do not see
-    as part of a write: that of a directory, and that of a multipart upload, which another key may complete.
+    The nodes decide this for each write of a file (``service.ignored_acls``). This is for the ACL of a directory,
+    and for that of a multipart upload, which another key may complete.
     """
     if call.grants is None:  # every role that can write includes the action
         return True
