@@ -25,7 +25,7 @@ def failing_proxy(target: str, failing: str) -> Iterator[str]:
             failure.headers["Raftfs-Error"] = "storage_full"
             return failure
         url = URL(target + request.raw_path, encoded=True)
-        body = await request.read() or None
+        body = await request.content.read() or None  # `request.read` stops at 1 MiB
         async with aiohttp.request(request.method, url, headers=request.headers, data=body) as response:
             return web.Response(status=response.status, headers=response.headers, body=await response.read())
 

@@ -95,6 +95,13 @@ def test_changes_through_any_interface_are_notified_per_object(
         assert (first["s3"]["object"], first["s3"]["configurationId"]) == (fields, "all")
         assert (first["s3"]["bucket"]["name"], first["userIdentity"]) == (bucket, {"principalId": other.key})
 
+        s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/d/ä +")
+        upload = {"Bucket": bucket, "Key": "parts"}
+        upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+        parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"part")["ETag"]}]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        assert receiver.next_events(2, "size") == [(PUT, "copy", 3), (PUT, "parts", 4)]
+
         with fs.transaction() as together:
             together.write(f"{top}/tmp", b"1")
             together.rename(f"{top}/tmp", f"{top}/d/x")
