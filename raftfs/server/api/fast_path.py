@@ -149,7 +149,7 @@ class NodeFastPath:
             if auth is not None:
                 auth.rate_limit_and_record_caller(request, caller)
             with self._service.access.acting_as(caller):
-                pending = self._propose_put_or_delete(call, caller) if request.write else None
+                pending = self._propose_put_or_delete(call) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 resume = partial(return_or_raise, error)
@@ -161,7 +161,7 @@ class NodeFastPath:
         self._reads.add(call, caller)
         return resume
 
-    def _propose_put_or_delete(self, call: FastPathCall, caller: Caller) -> PreparedWrite:
+    def _propose_put_or_delete(self, call: FastPathCall) -> PreparedWrite:
         """Propose the write to Raft. Return a function that awaits its response, in case the slow path takes over."""
         request = call.request
         assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
@@ -173,7 +173,7 @@ class NodeFastPath:
                 headers_for = partial(key_deleted_headers, self._service, request.path)
             else:
                 remove = Remove(request.path, "file", False, if_match)
-                headers_for = partial(file_deleted_headers, self._service, request.path, caller=caller)
+                headers_for = partial(file_deleted_headers, self._service, request.path)
             proposal = self._service.proposer.propose_idempotent_nowait(remove, _write_options(request, key))
             proposal.add_done_callback(partial(_finish_call, call, partial(_send_deletion, headers_for)))
             return partial(_await_deletion, headers_for, proposal, must_exist)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import time
-import urllib.request
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -12,7 +11,6 @@ from typing import Any
 import pytest
 
 from raftfs.limits import FRAMED_BODY_BYTES_MAX, FRAMED_WINDOW_S
-from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.gateway_pair import GatewayPair, exchange, same_response, signed, ways
 from tests.server.api.fast_path_servers import requires_fast_path
 
@@ -187,25 +185,6 @@ def test_url_presigned_for_get_is_not_valid_for_head(ways: GatewayPair, filled: 
     get = signed(ways.endpoint, f"/{filled}/plain", url=True)
     ways.via_fast_path(partial(bytes, get))
     assert same_response(ways, get.replace(b"GET", b"HEAD", 1)).startswith(b"HTTP/1.1 403 ")
-
-
-def test_delete_lists_the_directory_only_after_its_last_key(ways: GatewayPair, s3: Any, bucket: str) -> None:
-    for key in ("d/1", "d/2"):
-        s3.put_object(Bucket=bucket, Key=key, Body=b"")
-    before = ways.node_request_count("dirs")
-    s3.delete_object(Bucket=bucket, Key="d/1")
-    assert ways.node_request_count("dirs") == before
-    s3.delete_object(Bucket=bucket, Key="d/2")
-    assert not ways.endpoint.fs.exists(f"/{bucket}/d")
-
-
-def test_delete_reveals_nothing_about_an_unreadable_directory(endpoint: Endpoint, bucket: str) -> None:
-    endpoint.fs.write(f"/{bucket}/own", b"")
-    token = endpoint.fs.admin.tokens.create(f"writer-of-{bucket}", [f"writer:/{bucket}/own"])
-    url = f"{endpoint.fs.options.endpoints[0]}/v1/files/{bucket}/own"
-    request = urllib.request.Request(url, method="DELETE", headers={"Authorization": f"Bearer {token}"})
-    with urllib.request.urlopen(request) as response:
-        assert (response.status, response.headers["Raftfs-Parent-Empty"]) == (204, None)
 
 
 def test_fast_path_enforces_permissions_and_revocation(ways: GatewayPair, filled: str) -> None:

@@ -93,9 +93,9 @@ async def test_bounded_reads_at_a_revision_are_identical_on_both_paths(tmp_path:
 
 async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
     deletes = [
-        ("d", "1", b" 409 "), ("d/a/b", "2", b"HTTP/1.1 4"), ("d/a", "3", b"Parent-Empty: false"),
+        ("d", "1", b" 409 "), ("d/a/b", "2", b"HTTP/1.1 4"), ("d/a", "3", b" 204 "),
         ("d/a", "3", b"Replayed: true"), ("d/b", "3", b"idempotency_key_reused"), ("d/a", "4", b" 404 "),
-        ("d/b?forward=never", "5", b"Parent-Empty: true"),
+        ("d/b?forward=never", "5", b" 204 "),
     ]  # fmt: skip
     async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
         for url in (first.slow_url, second.slow_url):

@@ -33,7 +33,7 @@ from tests.system.security.token_requests import AUTH, ROOT
 pytestmark = requires_fast_path
 
 _TIMES = re.compile(rb'_ms":\d+')
-_COMPARED_HEADERS = ("Raftfs-Revision", "Raftfs-Version-Id", "Raftfs-Parent-Empty")
+_COMPARED_HEADERS = ("Raftfs-Revision", "Raftfs-Version-Id")
 
 
 @asynccontextmanager
@@ -105,6 +105,9 @@ _REQUESTS = st.tuples(
         ("PUT", FramedWrite("/a"), {"Raftfs-Meta-z": "1"}, 3, "d"),
         ("PUT", FramedWrite("/a"), {"Raftfs-Lease": "1:/lock"}, 3, "e"),
         ("DELETE", FramedWrite("/b/c/ö %41?#"), {}, 0, "f"),
+        ("PUT", FramedWrite("/b/new/key", parents="as_key"), {}, 3, "put"),
+        ("DELETE", FramedWrite("/b/new/key", parents="as_key"), {}, 0, "delete"),
+        ("DELETE", FramedWrite("/no-bucket/key", parents="as_key"), {}, 0, "missing"),
     ]
 )
 def test_frames_on_the_fast_path_equal_http_on_the_slow_path(requests) -> None:

@@ -6,7 +6,7 @@ A handler that receives file data validates what it can without the body, then r
 from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from raftfs import errors, limits, models
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
-from raftfs.common.paths import normalize, split
+from raftfs.common.paths import normalize
 from raftfs.common.protocol.headers import VERSION_ID
 from raftfs.errors import InvalidRequest
 from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
@@ -61,7 +61,6 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import Service, WriteOptions, required_actions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.service.bucket_cache import BucketCache
-from raftfs.server.service.caller import Caller, current_caller
 from raftfs.server.service.files.bucket_compatibility import from_older_gateway
 from raftfs.server.service.files.key_deletion import outcomes_of
 from raftfs.server.service.files.uploading.body import UploadBody
@@ -186,7 +185,7 @@ class WriteRoutes(RouteGroup):
             applied = await self.service.proposer.write(delete_key_command(path, must_exist), write)
             return Response(status=204, headers=key_deleted_headers(self.service, path, applied))
         result = await self._remove_file_or_directory(request, "file", write)
-        headers = file_deleted_headers(self.service, normalize(request.path), result, current_caller())
+        headers = file_deleted_headers(self.service, normalize(request.path), result)
         return Response(status=204, headers=headers)
 
     @json_write_endpoint(
@@ -349,17 +348,8 @@ def key_deleted_headers(service: Service, path: str, result: Result) -> dict[str
     return revision_headers(result) | bucket_headers(service.bucket_cache, path, outcome.version_id)
 
 
-def file_deleted_headers(service: Service, path: str, result: Result, caller: Caller) -> dict[str, str]:
-    """Return the response headers for a file's deletion. They report whether the parent directory is now empty, which
-    saves a listing for the S3 gateway's ``legacy`` package, and for gateways up to release 0.4.1."""
-    headers = revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
-    parent = split(path)[0]
-    if caller.has_role(("list", "delete"), parent, is_directory=True):
-        # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
-        with suppress(errors.RaftfsError):
-            if (is_empty := service.reader.is_empty_since(parent, result.revision)) is not None:
-                headers[header_names.PARENT_EMPTY] = "true" if is_empty else "false"
-    return headers
+def file_deleted_headers(service: Service, path: str, result: Result) -> dict[str, str]:
+    return revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
 
 
 def revision_headers(result: Result) -> dict[str, str]:

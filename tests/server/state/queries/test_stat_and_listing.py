@@ -302,15 +302,3 @@ def test_lookup_and_listing_queries_neither_sort_nor_scan(driver: Driver) -> Non
     for query in queries:
         plan = [row[3] for row in driver.machine._db.execute(f"EXPLAIN QUERY PLAN {query}")]
         assert not any("TEMP B-TREE" in step or step.startswith("SCAN") for step in plan), plan
-
-
-def test_emptiness_is_never_reported_from_before_the_given_revision(driver: Driver) -> None:
-    for name in ("/d/a", "/d/b", "/e/a"):
-        driver.put(name, parents=True)
-    first = driver.do(Remove("/d/a")).revision
-    assert driver.reader.is_empty_since("/d", first) is False
-    assert driver.reader.is_empty_since("/d", first + 1) is None
-    second = driver.do(Remove("/d/b")).revision
-    assert driver.reader.is_empty_since("/d", first) is False, "shares the earlier query"
-    assert driver.reader.is_empty_since("/e", second) is False
-    assert driver.reader.is_empty_since("/d", second) is True

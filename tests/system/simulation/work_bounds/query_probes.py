@@ -66,7 +66,6 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     return [
         *old_versions,
         (Reader.object_lock, store.stat("/locked/hot")),
-        (Reader.is_empty_since, "/emptied", revision),
         (Reader.names_revision, store.stat("/bucket").inode),
         (read_content, version.content, middle, middle + 1),
         (Reader.chunk_digests, version.content, middle, middle + 1),
