@@ -53,8 +53,9 @@ async def send_framed(connection: MultiplexedConnection, method, write, headers,
 
 async def send_as_http(connection: MultiplexedConnection, method, write, headers, body, key):
     query = {"forward": "never"}
-    if method == "PUT":
+    if method == "PUT" or write.as_key:
         query |= write.query()
+    if method == "PUT":
         headers = headers | write.headers()
     target = f"{write.url_path()}?{urlencode(query)}"
     return await connection.request(method, target, headers, body, key=key)

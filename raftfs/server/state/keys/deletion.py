@@ -121,7 +121,7 @@ class KeyDeleter:
             outcomes = self._delete_versions(group, bypass_governance=bypass_governance)
         else:
             outcomes = [self._delete_current(key)]
-        if self._meta.revision != before:
+        if self._meta.revision != before:  # only by a change of the entry at the path, whose parent therefore exists
             self._remove_empty_parents(key.path)
         return outcomes
 

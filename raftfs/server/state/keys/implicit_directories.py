@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
-
 from raftfs.common.buckets import bucket_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import overlaps_replicated_paths
@@ -14,7 +12,7 @@ from raftfs.server.state.tables.namespace import VersionRow
 
 
 class ImplicitDirectories:
-    """Valid for one command. Flush the ``InsertBuffer`` before each call."""
+    """Flush the ``InsertBuffer`` before each call."""
 
     def __init__(self, tree: FileTree) -> None:
         self._tree = tree
@@ -29,7 +27,7 @@ class ImplicitDirectories:
             and not self.has_own_settings(path, directory)
             and path not in self._tree.history_policies.by_path
             and not overlaps_replicated_paths(self._db, path)
-            and path not in self._shared_paths
+            and not self._is_shared(path)
         )
 
     def has_own_settings(self, path: str, directory: VersionRow) -> bool:
@@ -41,11 +39,13 @@ class ImplicitDirectories:
     def has_quota(self, directory: VersionRow) -> bool:
         return self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (directory.inode,)).fetchone() is not None
 
-    @cached_property
-    def _shared_paths(self) -> set[str]:
-        """No index leads from a path to its share links, so a command reads the table once."""
+    def _is_shared(self, path: str) -> bool:
         meta = self._tree.meta
         if meta.format < Since.KEY_COMMANDS:
-            return set()
-        query = "SELECT path FROM share WHERE revision IS NULL AND (expires_at_ms IS NULL OR expires_at_ms > ?)"
-        return {path for (path,) in self._db.execute(query, (meta.clock_ms,))}
+            return False
+        is_active = "path = :path AND revision IS NULL AND (expires_at_ms IS NULL OR expires_at_ms > :now)"
+        query = (
+            f"SELECT 1 FROM share INDEXED BY share_by_path WHERE digest IS NULL AND {is_active} UNION ALL"
+            f" SELECT 1 FROM share INDEXED BY share_link_by_path WHERE digest IS NOT NULL AND {is_active} LIMIT 1"
+        )
+        return self._db.execute(query, {"path": path, "now": meta.clock_ms}).fetchone() is not None

@@ -32,8 +32,8 @@ def delete(driver: Driver, *keys: KeyDeletion, **options) -> list[Code]:
     return [one.code for one in driver.do(DeleteKeys(list(keys), **options)).operations]
 
 
-def standby_for(path: str) -> c.Transaction:
-    return c.Transaction([], [], StandbyMarkerChange(0, StandbyMarker("source", [path], 1)))
+def standby_for(path: str, *, is_hidden: bool = False) -> c.Transaction:
+    return c.Transaction([], [], StandbyMarkerChange(0, StandbyMarker("source", [path], 1), is_hidden))
 
 
 @pytest.mark.parametrize("path", ["/missing/d/k", "/file/k"])
@@ -81,6 +81,7 @@ def test_deletion_leaves_the_same_rows_as_its_steps(tmp_path: Path) -> None:
         c.SetHistoryPolicy("/b/d", c.HistoryPolicy()),
         c.ConfigureObjectLock("/b/d"),
         c.ShareCreate("link", "/b/d", bytes(32)),
+        c.ShareCreate("public", "/b/d"),
         standby_for("/b/d/replicated"),
     ],
     ids=lambda command: type(command).__name__,
@@ -95,6 +96,34 @@ def test_directory_with_a_purpose_of_its_own_stays(driver: Driver, reason: c.Com
 def test_standby_rejects_keys_of_its_source(driver: Driver) -> None:
     fill(driver, put("/b/own"), put("/b/d/k"), standby_for("/b/d"))
     driver.assert_rejected(DeleteKeys([KeyDeletion("/b/own"), KeyDeletion("/b/d/k")]), Code.READ_ONLY)
+
+
+def test_standby_deletes_nothing_while_it_hides_a_change(driver: Driver) -> None:
+    fill(driver, put("/b/own/k"), standby_for("/b/d", is_hidden=True))
+    driver.assert_rejected(DeleteKeys([KeyDeletion("/b/own/k")]), Code.CATCHING_UP)
+
+
+@pytest.mark.parametrize("successor", [c.MakeDirectory("/b/d"), put("/b/d/e")], ids=["missing", "file"])
+def test_versions_whose_directory_is_gone_are_deleted_without_changing_the_tree(
+    driver: Driver, successor: c.Command
+) -> None:
+    path = "/b/d/e/k"
+    fill(driver, VERSIONING)
+    older, newer = (driver.do(put(path)).stat.version_id for _ in range(2))
+    (marker,) = driver.do(DeleteKeys([KeyDeletion(path)])).operations
+    fill(driver, successor)
+    before = driver.observable_state()
+    for ids in ([older], [marker.version_id, newer]):
+        done = driver.do(DeleteKeys([KeyDeletion(path, version_id=one) for one in ids])).operations
+        assert [(one.code, one.version_id) for one in done] == [(Code.OK, one) for one in ids]
+        assert driver.observable_state() == before
+
+
+def test_deleting_a_marker_restores_the_key_with_its_directories(driver: Driver) -> None:
+    fill(driver, VERSIONING, put("/b/d/e/k"))
+    (marker,) = driver.do(DeleteKeys([KeyDeletion("/b/d/e/k")])).operations
+    assert delete(driver, KeyDeletion("/b/d/e/k", version_id=marker.version_id)) == [Code.OK]
+    assert driver.read("/b/d/e/k") == b"x"
 
 
 def test_key_and_directory_key_do_not_delete_each_other(driver: Driver) -> None:
