@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from io import BytesIO
 
 import aiohttp
 from aiohttp import web
@@ -25,7 +26,8 @@ def failing_proxy(target: str, failing: str) -> Iterator[str]:
             failure.headers["Raftfs-Error"] = "storage_full"
             return failure
         url = URL(target + request.raw_path, encoded=True)
-        body = await request.content.read() or None  # `request.read` stops at 1 MiB
+        data = await request.content.read()
+        body = BytesIO(data) if data else None  # aiohttp warns of more than 1 MiB as plain bytes
         async with aiohttp.request(request.method, url, headers=request.headers, data=body) as response:
             return web.Response(status=response.status, headers=response.headers, body=await response.read())
 

@@ -44,6 +44,7 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
+from raftfs.server.service.files.former_bucket_guard import require_source_in_present_bucket
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation
@@ -101,7 +102,9 @@ class TransactionRoutes(RouteGroup):
         raises=(*_WRITE_ERRORS, errors.BucketNotFound, errors.ObjectLockNotEnabled, errors.UpgradeUnfinished),
     )
     async def copy_version(self, request: Request, write: WriteOptions, body: shapes.CopyVersionRequest) -> Response:
-        result = await self.service.proposer.write(_copy_version_command(body), write)
+        command = _copy_version_command(body)
+        await require_source_in_present_bucket(command, write, self.service.proposer, self.service.list_thread)
+        result = await self.service.proposer.write(command, write)
         assert result.stat is not None, "the state machine answers this command with a stat"
         (source,) = result.operations
         entries = {"target": entry_json(result.stat), "source": _operation_result_json(source)}

@@ -1,4 +1,4 @@
-"""Keeps a deletion by version ID from reaching the versions of a renamed bucket that had the same name.
+"""Keeps a deletion or copy by version ID from reaching the versions of a renamed bucket that had the same name.
 
 The state machine takes them for versions of the present bucket (see ``queries.former_buckets``). It would delete them
 by their IDs, and make the newest one current when the last of the bucket's own is deleted.
@@ -14,12 +14,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs.common.buckets import MalformedSetting
-from raftfs.errors import AlreadyExists
+from raftfs.errors import AlreadyExists, NotFound
 from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state.commands import Forget, ImportDeleteMarker, Transaction
+from raftfs.server.state.commands import CopySource, CopyVersion, Forget, ImportDeleteMarker, Transaction
 from raftfs.server.state.queries.former_buckets import BOUNDARY_ID_PREFIX, FormerBucketEntries
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan, is_file_or_delete_marker
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
@@ -55,6 +55,36 @@ async def confine_to_present_bucket(
     if not (version_ids or command.revisions):
         return replace(command, version_ids=[], revisions=[0])  # a command must name something, and no entry has 0
     return replace(command, version_ids=version_ids)
+
+
+async def require_source_in_present_bucket(
+    command: CopyVersion, write: WriteOptions, proposer: Proposer, thread: DatabaseReaderThread
+) -> None:
+    """Raise NotFound if a copy names a version of a former bucket. A rename after this check does no harm: the caller
+    could still read that version during its request."""
+    source = command.source
+    if not source.version_id:
+        return
+    proposer.access.authorize(command)
+
+    async def is_former() -> bool:
+        return await thread.call(lambda reader: reader.run_query(_is_of_former_bucket, source))
+
+    if proposer.caught_up_term is not None and not await is_former():
+        return
+    await proposer.read_barrier_as_leader(write)  # a deposed leader's state may be outdated
+    if await is_former() and proposer.find_earlier_result(write, request_fingerprint(command)) is None:
+        raise NotFound(f"{source.path} has no version {source.version_id!r}", outcome="not_applied")
+
+
+def _is_of_former_bucket(db: sqlite3.Connection, source: CopySource) -> bool:
+    meta = load_meta(db)
+    try:
+        former = FormerBucketEntries(db, source.path, load_versioning(db, source.path))
+        found = find_versions(db, meta.revision, source.path, [source.version_id], meta.rules.undelete_rows_max)
+    except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
+        return False
+    return any(one.entry in former for one in found.values())
 
 
 def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:

@@ -8,9 +8,11 @@ from raftfs.common.buckets import BucketConfiguration, PublicAccessBlock
 from raftfs.server.state import commands as c
 from raftfs.server.state.chunks.uploads import summarize_uploads
 from raftfs.server.state.commands import Code, ObjectCondition
+from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
 from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.object_lock_records import ObjectLock
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.tables.patches import apply_patches, read_content
 from tests.server.state.driver import CheckedDriver, chunk, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket
 
@@ -116,6 +118,45 @@ def test_copy_of_a_kept_version_outlives_it(store):
     must(store, c.Forget("/b/target", [result.revision]))
     prune(store)
     assert not store.reader.chunks_in_sequence_order(0, 10)
+
+
+def test_copy_of_an_appended_file_is_independent_of_it(store):
+    must(store, c.Append("/b/source", 1, b"1"))
+    must(store, copy())
+    secret = must(store, c.Append("/b/source", 6, b"secret"))
+    must(store, c.Forget("/b/source", [secret.revision]))
+    prune(store)
+    batch = store.reader.run_query(find_next_erasure_batch)
+    ((content, size),) = store.reader.run_query(find_unreachable_content_tails, batch).items()
+    must(store, c.TruncateContent(content, size))
+    must(store, c.Append("/b/target", 1, b"2"))
+    assert (store.read("/b/source"), store.read("/b/target")) == (b"data1", b"data12")
+
+
+def test_copy_of_a_patched_file_lacks_later_patches(store):
+    def patch(offset):
+        file = c.CommitFile("/b/source", 4, sources=[c.SourceFile("/b/source", store.stat("/b/source").revision)])
+        must(store, c.PatchFile(file, [c.Patch(offset, b"_")]))
+
+    patch(0)
+    must(store, copy())
+    patch(1)
+    (piece,) = store.reader.run_query(read_content, store.reader.open("/b/target").content, 0, 4)
+    assert apply_patches(piece.data, 0, piece.patches) == b"_ata"
+
+
+def test_standby_copies_no_withheld_version_and_no_hidden_change(store):
+    old = store.stat("/b/source")
+    store.put("/b/source", b"new")
+    marker = StandbyMarker("source", ["/b"], 1)
+    must(store, c.Transaction([], [], StandbyMarkerChange(0, marker)))
+    outside = c.CommitFile("/outside", 0)
+    named = c.CopyVersion(outside, c.CopySource("/b/source", old.version_id))
+    must(store, named)
+    must(store, c.WithholdVersions(1, {"/b/source": [old.revision]}))
+    store.assert_rejected(named, Code.NOT_FOUND)
+    must(store, c.Transaction([], [c.CommitFile("/b/source", 0, b"")], StandbyMarkerChange(1, marker, is_hidden=True)))
+    assert store.do(c.CopyVersion(outside, SOURCE)).code is Code.CATCHING_UP
 
 
 def test_copy_has_neither_the_acl_nor_the_lock_of_its_source(store):

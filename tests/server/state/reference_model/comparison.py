@@ -95,9 +95,26 @@ chunks = st.sampled_from([chunk(1), chunk(2), chunk(3), chunk(1), chunk(2), chun
 metadata = st.dictionaries(st.sampled_from(["k", "ctime", "mtime"]), st.sampled_from(["v", "w"]), max_size=2)
 sizes = st.sampled_from([100, 100, 200, 0])
 snapshots = st.sampled_from(["s", "t"])
-etags = st.one_of(st.none(), st.just(["*"]), st.integers(1, 10).map(lambda revision: [f"{revision:032x}-0"]))
-object_conditions = st.one_of(st.none(), st.builds(ObjectCondition, etags, size=st.sampled_from([None, 0, 100])))
 waits = st.sampled_from([0, 1_000, 500_000, 90_000_000])
+
+
+@st.composite
+def object_conditions(draw: st.DrawFn) -> ObjectCondition | None:
+    if draw(st.integers(0, 3)) < 3:
+        return None
+    etags = draw(st.sampled_from([None, ["*"], [f"{draw(st.integers(1, 10)):032x}-0"]]))
+    return ObjectCondition(etags, size=draw(st.sampled_from([None, 0, 100])))
+
+
+@st.composite
+def s3_writes(draw: st.DrawFn, *, is_simple: bool) -> CopyVersion | CompleteMultipart:
+    if is_simple:
+        return CopyVersion(CommitFile(draw(paths), 0, parents=True), CopySource(draw(paths)))
+    fields = draw(st.fixed_dictionaries(commit_fields))
+    if draw(st.booleans()):
+        return CompleteMultipart(CommitFile(size=1, data=b"x", **fields), "id")
+    source = CopySource(draw(paths_or_root), revision=draw(revisions), condition=draw(object_conditions()))
+    return CopyVersion(CommitFile(size=0, **fields), source, replace_metadata=draw(st.booleans()))
 
 
 def commits(data: bytes | None, upload: int | None, size: int, **fields: Any) -> CommitFile:
@@ -127,7 +144,7 @@ commit_fields: dict[str, st.SearchStrategy[Any]] = {
     "metadata": metadata,
     "content_type": st.sampled_from(["text/plain", "application/octet-stream"]),
     "if_match": revisions,
-    "condition": object_conditions,
+    "condition": object_conditions(),
     "if_absent": st.booleans(),
     "parents": st.booleans(),
     "sources": st.one_of(
@@ -146,13 +163,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(commits, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **commit_fields),
     st.builds(commits, data=st.none(), upload=upload_ids, size=sizes, **commit_fields),
     chunk_commits(is_simple=False),
-    st.builds(
-        CopyVersion,
-        st.builds(CommitFile, size=st.just(0), **commit_fields),
-        st.builds(CopySource, paths_or_root, revision=revisions, condition=object_conditions),
-        replace_metadata=st.booleans(),
-    ),
-    st.builds(lambda path: CompleteMultipart(CommitFile(path, 1, b"x", parents=True), "id"), paths),
+    s3_writes(is_simple=False),
     st.builds(appends, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **append_fields),
     st.builds(appends, data=st.none(), upload=upload_ids, size=sizes, **append_fields),
     st.builds(
@@ -191,7 +202,7 @@ simple_commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(lambda path, data: CommitFile(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
     st.builds(lambda path, data: Append(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
     chunk_commits(is_simple=True),
-    st.builds(lambda source, path: CopyVersion(CommitFile(path, 0, parents=True), CopySource(source)), paths, paths),
+    s3_writes(is_simple=True),
     st.builds(Rename, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Copy, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Remove, paths, recursive=st.just(True)),
