@@ -93,7 +93,7 @@ async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):
     await source.write("/docs/hot", b"again")
     await source.remove("/docs/hot")
     with CountingRelay(source.options.endpoints[0]) as relay:
-        async with AsyncClient(relay.url) as counted:
+        async with AsyncClient(relay.url, direct=False) as counted:
             await catch_up((counted, target))
     assert 32 * 2000 // 2 < relay.received_bytes < 100 * 2000
     await assert_same_histories(source, target)

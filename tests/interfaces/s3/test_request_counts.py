@@ -153,3 +153,11 @@ def test_small_write_is_one_request_and_one_log_entry(meter: Meter, name: str) -
 @pytest.mark.parametrize("name", READS)
 def test_miss_or_small_listing_is_one_request(meter: Meter, name: str) -> None:
     meter.assert_cost(READS[name], requests=1, log_entries=0)
+
+
+@pytest.mark.parametrize("method", ["head_object", "get_object"])
+def test_read_by_version_id_is_one_request(meter: Meter, method: str) -> None:
+    key = {"Bucket": meter.bucket, "Key": "app/by-id"}
+    version_id = meter.s3.put_object(**key).get("VersionId", "null")
+    read = getattr(meter.s3, method)
+    meter.assert_cost(Case((), lambda _: read(**key, VersionId=version_id)), requests=1, log_entries=0)
