@@ -334,9 +334,16 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
         if isinstance(node, ast.Call) and _root_name(node.func) == "suppress" and _are_old_server_errors(node.args):
             yield f"{source.name}:{node.lineno}: suppress a constant of client/api/legacy.py instead"
         if isinstance(node, ast.ExceptHandler) and _are_old_server_errors(getattr(node.type, "elts", [node.type])):
-            calls_legacy = "legacy." in ast.unparse(node.body[0])
+            calls_legacy = any(f"{name}." in ast.unparse(node.body[0]) for name in _legacy_modules(source))
             if not calls_legacy and not isinstance(node.body[-1], ast.Raise):
                 yield f"{source.name}:{node.lineno}: this fallback belongs in a module named legacy"
+
+
+def _legacy_modules(source: SourceFile) -> Iterator[str]:
+    yield "legacy"
+    for node in source.nodes:
+        if isinstance(node, ast.ImportFrom) and (node.module or "").endswith(".legacy"):
+            yield from (alias.name for alias in node.names)
 
 
 def _are_old_server_errors(nodes: list[ast.expr | None]) -> bool:
