@@ -144,16 +144,22 @@ class EvictionScenarios:
         self._network.heal_links(links)
 
     async def commit_late(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
-        """Delay the commit of a file of one chunk for several grace periods, during which all members collect."""
+        """Delay the commit of a file of one chunk for several grace periods, during which all members collect. The
+        leader then defers its state commit until something needs it, so only a barrier protects the chunk."""
         await self._assign_all_slots([a, b], applied_on=self._nodes.values())
         service = self._leader().service
-        consensus = service.context.consensus
+        consensus = self._leader().consensus
 
         async def propose_late(command: bytes, **options: Any) -> Any:
             await asyncio.sleep(5 * service.context.config.chunk_grace_s)
-            return await consensus.propose(command, **options)
+            result = await consensus.propose_nowait(command, **options)
+            consensus._deferred.due_s = float("inf")
+            return result
 
-        override(service.proposer, _consensus=OverridingProxy(consensus, propose=propose_late))
+        def start_late(command: bytes, **options: Any) -> asyncio.Task[Any]:
+            return asyncio.create_task(propose_late(command, **options))
+
+        override(service.proposer, _consensus=OverridingProxy(consensus, propose_nowait=start_late))
         await self._write_file()
         override(service.proposer, _consensus=consensus)
 
