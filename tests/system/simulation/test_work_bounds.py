@@ -19,9 +19,11 @@ from tests.system.simulation.work_bounds.check import (
 from tests.system.simulation.work_bounds.metered_store import Cost
 
 SERVER = Path(raftfs.server.__file__).parent
-NO_QUERIES = {"transaction", "in_transaction", "close", "verifies_pages"}
+NO_QUERIES = {"transaction", "transaction_without_waiting", "in_transaction", "close", "verifies_pages"}
 SINGLE_PAGES = {"estimate_chunks_after_seq"}
 """These read one page of a fixed size, which is larger than the states of this test."""
+INTERRUPTED = {"run_within_budget"}
+"""SQLite ends these after a fixed amount of work."""
 BEFORE_SERVING = {"load_erasure_progress"}
 """A node runs these once, while it starts."""
 
@@ -64,5 +66,5 @@ def test_every_query_on_the_event_loop_has_a_probe(small: dict[str, Cost]) -> No
     files = [*SERVER.glob("service/**/*.py"), *SERVER.glob("api/**/*.py")]
     used = {query: path.name for path in files for query in queries_on_event_loop(path)}
     assert {"stat", "is_prune_due", "list_due_passes"} <= used.keys()
-    allowed = {*small, *NO_QUERIES, *SINGLE_PAGES, *BEFORE_SERVING}
+    allowed = {*small, *NO_QUERIES, *SINGLE_PAGES, *INTERRUPTED, *BEFORE_SERVING}
     assert {query: name for query, name in used.items() if query not in allowed} == {}

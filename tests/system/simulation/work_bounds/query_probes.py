@@ -25,6 +25,7 @@ from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.tables.patches import find_patched, find_unpatched_chunks, read_content
+from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 from raftfs.server.state.tables.steady_time import is_anything_locked
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
@@ -101,7 +102,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         Reader.has_quotas, is_anything_locked, Reader.is_visible_revision_pinned, Reader.lag_reports,
         Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, load_read_hold_snapshot_names,
         Reader.replicated_objects, Reader.revision, Reader.settings, load_snapshots, Reader.standby_marker,
-        load_backup_reports, has_unreferenced_contents,
+        load_backup_reports, has_unreferenced_contents, is_storage_declared_encrypted,
     )  # fmt: skip
     return [
         *((query,) for query in without_arguments),
