@@ -273,6 +273,19 @@ def test_grace_period_starts_when_a_chunk_is_first_found_unreferenced(store: Chu
     assert collect(store).deleted == 1
 
 
+def test_waiting_chunk_that_is_referenced_again_is_kept_and_stops_waiting(store: ChunkStore, clock: Clock) -> None:
+    store.put(DIGEST, DATA)
+    assert collect(store).waiting == 1
+    clock.now_s += GRACE_S
+    assert collect(store, DIGEST) == GarbageCollectionReport(0, 0, 0)
+
+
+def test_deletion_is_made_durable_on_request(store: ChunkStore) -> None:
+    store.put(DIGEST, DATA)
+    assert collect(store, grace_s=0).deleted == 1
+    assert system_calls(store.sync_deletions) == ["fsync"]
+
+
 def test_repeated_put_restarts_the_grace_period(store: ChunkStore, clock: Clock) -> None:
     store.put(DIGEST, DATA)
     collect(store)

@@ -92,3 +92,11 @@ def test_ancestors_of_a_grant_are_visible_only_as_directories() -> None:
             assert authorization.require_stat_access("/home", is_past=is_past)
             with pytest.raises(Forbidden):
                 authorization.require_stat_access("/home/other", is_past=is_past)
+
+
+def test_lookups_are_recorded_for_the_audit_log() -> None:
+    caller = Caller("mine", [Grant("reader", "/home/mine")])
+    with CallerScope(caller):
+        authorization.require_stat_access("/home", is_past=False)
+        authorization.require_stat_access("/home/mine/f", is_past=False)
+    assert list(caller.touched) == ["/home", "/home/mine/f"]

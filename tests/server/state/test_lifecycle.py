@@ -428,3 +428,22 @@ def test_paused_rules_delete_nothing_even_after_a_change(driver: Driver) -> None
     driver.do(PauseLifecycle("/logs", is_paused=False))
     run_pass(driver)
     assert files(driver) == []
+
+
+def test_nominated_directory_or_missing_file_is_skipped(driver: Driver) -> None:
+    write(driver, "/logs/d/gone")
+    version = set_rule(driver, expire_s=1)
+    wait(driver, 2)
+    nominated = nominate(driver, "/logs/d", "/logs/d/gone")
+    driver.do(Remove("/logs/d/gone"))
+    assert driver.do(Expire("/logs", version, nominated)).code is Code.OK
+    assert driver.list_paths("/logs") == ["/logs/d"]
+
+
+def test_standby_deletes_nothing_while_its_readers_see_an_earlier_revision(driver: Driver) -> None:
+    write(driver, "/logs/own", "/logs/own")
+    version = set_rule(driver, noncurrent_s=1)
+    wait(driver, 2)
+    hidden = StandbyMarkerChange(0, StandbyMarker("source", ["/replicated"]), is_hidden=True)
+    assert driver.do(Transaction([], [MakeDirectory("/replicated")], marker=hidden)).code is Code.OK
+    driver.assert_rejected(Expire("/logs", version, [], ["/logs/own"]), Code.CATCHING_UP)

@@ -16,6 +16,7 @@ from raftfs.fault_injection.simulation.planted.chunk_faults import keeping_grace
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
+from raftfs.server.state.commands import Remove, SetSettings
 from tests.support.corruption import flip_bit_in_place
 from tests.support.seeds import choose_seed
 from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, pieces, until
@@ -163,6 +164,18 @@ async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -
     assert three.stores["n3"].has(hash_chunk(data))
 
 
+async def test_chunk_that_an_earlier_round_found_referenced_is_collected_after_its_release(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 1) as single:
+        await single.put("/f", bytes(limits.INLINE_BYTES_MAX + 1))
+        await single.collect_garbage()
+        assert single.digests("n1")
+        for command in (SetSettings({"history_age_s": 0}), Remove("/f")):
+            await single.leader.proposer.propose(command)
+        await single.leader.retention.prune_history()
+        await single.collect_garbage()
+        assert not single.digests("n1")
+
+
 async def _make_chunk_due(three: FakeCluster, name: str) -> bytes:
     """Return the data of an unreferenced chunk that the member's next round would delete."""
     data = bytes(limits.INLINE_FILE_BYTES_MAX + 1)
@@ -229,6 +242,8 @@ async def test_without_verified_reads_a_corrupt_page_deletes_no_chunk(tmp_path: 
             flip_bit_in_place(database, found.end() - 1)
         if is_rewritten:
             await single.put("/neighbor", data[::-1])
+        await single.leader.collector.run_round()  # starts the grace period
+        single.clock.advance(GRACE_S + 1)
         with pytest.raises(errors.CorruptData, match=r"state\.db: page"):
-            await single.collect_garbage()
+            await single.leader.collector.run_round()
         assert single.stores["n1"].has(digest)

@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.common.disk import fsync
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
+from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, StateMachine, verify_offline_database
 from raftfs.server.state.commands import Forget, Prune, SetSettings
@@ -84,6 +86,20 @@ def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver
     assert files_with_secret(driver.path.parent) == set()
     driver.close()
     assert_intact(driver.path, live)
+
+
+def test_pack_is_synced_after_it_was_wiped(driver: Driver) -> None:
+    live = write_and_forget(driver, [40], count=5)
+    synced_without_secret = []
+
+    def record(kind: str, path: Path) -> None:
+        if kind == "data" and path.suffix == ".pack" and SECRET not in path.read_bytes():
+            synced_without_secret.append(path.name)
+
+    with fsync.simulated(WatchedKernel(record)):
+        assert all(wipe_deleted_data(driver.machine))
+    assert synced_without_secret == ["1.pack"]
+    assert {path: driver.read(path) for path in live} == live
 
 
 def test_wipe_waits_for_a_reader_of_the_old_state(driver: Driver) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ from raftfs.server.state.commands import (
     Remove,
     Rename,
     SetQuota,
+    SetSettings,
     SnapshotCreate,
     SnapshotDelete,
     SwitchFormat,
@@ -30,9 +32,12 @@ from raftfs.server.state.commands import (
     UploadChunk,
     encode,
 )
+from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.files.quotas import load_quota
-from tests.server.state.driver import Driver, chunk
+from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.history.pruning import DAY_MS, prune_all
+from tests.server.state.versioning.support import versioned_bucket
 
 READ_MS = limits.HISTORY_READ_S * 1000
 
@@ -180,6 +185,7 @@ def test_undeleted_directory_excludes_forgotten_files(driver: Driver) -> None:
     quota = driver.reader.run_query(load_quota, "/d")
     assert quota is not None
     assert (quota.files, quota.bytes) == (1, 5)
+    check_tables(driver.reader)
 
 
 def test_invalid_forget_commands_are_rejected(driver: Driver) -> None:
@@ -187,6 +193,8 @@ def test_invalid_forget_commands_are_rejected(driver: Driver) -> None:
     last = driver.put("/d/f", b"1").revision
     driver.do(SetQuota("/d", bytes=3))
     driver.assert_rejected(Forget("/", [1]), Code.IS_A_DIRECTORY)
+    driver.assert_rejected(Forget("/d//f", [last]), Code.INVALID)
+    driver.assert_rejected(Forget("/d/f", [last], gaps=[(0, 2**63)]), Code.INVALID)
     driver.assert_rejected(Forget("/d/f", []), Code.INVALID)
     driver.assert_rejected(Forget("/d/f", [last] * 1_001), Code.INVALID)
     driver.assert_rejected(Forget("/d/f", [last], if_match=last - 1), Code.PRECONDITION_FAILED)
@@ -238,3 +246,82 @@ def test_forget_requires_format_3(tmp_path: Path) -> None:
         assert apply(SwitchFormat(2, 3)) is Code.OK
         assert apply(Forget("/f", [second])) is Code.REPLACED
         assert driver.read("/f") == b"1"
+
+
+def test_version_that_pruning_has_passed_is_deleted_at_once_unless_a_snapshot_has_it(checked_driver: Driver) -> None:
+    driver = checked_driver
+    first, second, _ = write_versions(driver)
+    driver.do(SnapshotCreate("nightly", first))
+    prune_all(driver, READ_MS)
+    assert forget(driver, "/f", first, second) is Code.OK
+    assert [one.revision for one in driver.reader.run_query(find_next_erasure_batch)] == [second]
+    assert driver.read("/f", first) == b"1"
+    with pytest.raises(Pruned):
+        driver.reader.stat("/f", second)
+    driver.assert_rejected(SnapshotCreate("incomplete", second), Code.PRUNED)
+
+
+def test_forgotten_version_in_a_snapshot_does_not_push_out_an_older_one(driver: Driver) -> None:
+    driver.do(SetSettings({"history_versions": 2}))
+    first, second, third, fourth, fifth = write_versions(driver, count=5)
+    driver.do(SnapshotCreate("nightly", third))
+    forget(driver, "/f", third)
+    prune_all(driver, READ_MS)
+    assert listed_history(driver, "/f") == [fifth, fourth, second]
+    with pytest.raises(Pruned):
+        driver.reader.stat("/f", first)
+
+
+def test_forgetting_a_removal_restores_missing_parents(driver: Driver) -> None:
+    write_versions(driver, "/d/f", count=1)
+    removed = driver.do(Remove("/d/f")).revision
+    driver.do(Remove("/d"))
+    assert forget(driver, "/d/f", removed) is Code.CREATED
+    assert driver.read("/d/f") == b"1"
+
+
+def test_replicator_cannot_forget_the_current_version_on_a_standby(driver: Driver) -> None:
+    *_, current = write_versions(driver, "/d/f")
+    driver.do(Transaction([], [], marker=StandbyMarkerChange(0, StandbyMarker("source", ["/d"]))))
+    driver.assert_rejected(Forget("/d/f", [current], as_replicator=True), Code.READ_ONLY)
+
+
+def test_version_beyond_the_search_is_never_silently_left_in_the_history(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, undelete_rows_max=4)) as driver:
+        versioned_bucket(driver)
+        oldest = {path: driver.put(path, b"secret").revision for path in ("/f", "/b/f")}
+        for path in [*oldest] * 6:
+            driver.do(Remove(path))
+            driver.put(path, b"later")
+        driver.assert_rejected(Forget("/f", [oldest["/f"]]), Code.INVALID)
+        assert forget(driver, "/b/f", oldest["/b/f"]) is Code.OK
+        assert oldest["/b/f"] not in listed_history(driver, "/b/f")
+
+
+def bury_under_forgotten_files(driver: Driver) -> int:
+    """Write /f, and replace it with many files, of which only the last is not forgotten. Return its revision."""
+    driver.put("/f", b"wanted")
+    unwanted = driver.put("/f", b"wrong").revision
+    for _ in range(12):
+        removed = driver.do(Remove("/f")).revision
+        newer = driver.put("/f", b"wrong").revision
+        assert forget(driver, "/f", unwanted, removed) is Code.OK
+        unwanted = newer
+    return unwanted
+
+
+def test_long_search_for_the_previous_version_succeeds_or_changes_nothing(tmp_path: Path) -> None:
+    with Driver(tmp_path / "found.db", partial(open_test_machine, undelete_rows_max=8)) as driver:
+        assert forget(driver, "/f", bury_under_forgotten_files(driver)) is Code.REPLACED
+        assert driver.read("/f") == b"wanted"
+    with Driver(tmp_path / "too-long.db", partial(open_test_machine, searched_rows_max=8)) as driver:
+        driver.assert_rejected(Forget("/f", [bury_under_forgotten_files(driver)]), Code.INVALID)
+
+
+def test_version_that_is_forgotten_at_its_old_path_stays_in_the_history_of_the_new_one(driver: Driver) -> None:
+    (first,) = write_versions(driver, count=1)
+    moved = driver.do(Rename("/f", "/g")).revision
+    driver.put("/g", b"2")
+    assert forget(driver, "/f", first) is Code.OK
+    prune_all(driver, READ_MS)
+    assert driver.read("/g", moved) == b"1"

@@ -10,6 +10,7 @@ import pytest
 
 from raftfs import limits
 from raftfs.errors import Pruned
+from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import PastVersion
 from raftfs.server.state.commands import (
     Code,
@@ -390,6 +391,9 @@ def test_version_limit_spares_a_deleted_file_in_a_snapshot(driver: Driver, held:
     assert driver.read("/f", revisions[held]) == bytes([0, held])
     with pytest.raises(Pruned):
         driver.read("/f", revisions[2])
+    check_tables(driver.reader)
+    (contents,) = driver.reader.run_query(lambda db: db.execute("SELECT count(*) FROM content").fetchone())
+    assert contents == 4, "only the file in the snapshot and the newest one still use space"
 
 
 def test_version_limit_spares_what_a_snapshot_has_under_an_earlier_name(driver: Driver) -> None:
@@ -402,3 +406,27 @@ def test_version_limit_spares_what_a_snapshot_has_under_an_earlier_name(driver: 
         driver.do(Remove("/f"))
     prune_all(driver, DAY_MS)
     assert driver.read("/earlier", revision) == b"held"
+
+
+def test_snapshot_does_not_protect_the_version_that_its_revision_replaced(driver: Driver) -> None:
+    replaced = driver.put("/f", b"old").revision
+    driver.put("/f", b"new")
+    driver.do(SnapshotCreate("held"))
+    driver.do(SetSettings({"history_versions": 0}))
+    prune_all(driver, DAY_MS)
+    with pytest.raises(Pruned):
+        driver.read("/f", replaced)
+
+
+@pytest.mark.parametrize("settings", [{"history_versions": 0}, {"history_age_s": limits.HISTORY_READ_S}])
+def test_version_is_pruned_exactly_when_it_is_due(driver: Driver, settings: dict[str, int | None]) -> None:
+    """Beyond the version limit, it is due once no read can still need it."""
+    driver.do(SetSettings(settings))
+    replaced = driver.put("/f", b"old").revision
+    driver.put("/f", b"new")
+    due_ms = driver.now_ms + limits.HISTORY_READ_S * 1000
+    driver.do(Prune(), at_ms=due_ms - 1)
+    assert driver.read("/f", replaced) == b"old"
+    driver.do(Prune(), at_ms=due_ms)
+    with pytest.raises(Pruned):
+        driver.read("/f", replaced)
