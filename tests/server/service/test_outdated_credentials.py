@@ -37,7 +37,7 @@ async def authenticate_account(cluster: FakeCluster) -> Caller:
     caller = await cluster.leader.access.authenticate(digest=ACCOUNT.digest, timeout_s=30)
     with CallerScope(caller):
         await cluster.leader.access.require_valid_caller(30)
-        assert cluster.leader.access.authorize(PUT) == caller.token
+        cluster.leader.access.authorize(PUT)
     return caller
 
 

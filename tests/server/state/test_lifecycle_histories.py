@@ -91,3 +91,11 @@ def test_marker_of_a_renamed_file_stays_until_its_version_leaves_the_history(dri
     expire_history(driver)
     assert markers(driver) == [marker]
     assert driver.read("/moved") == b"/logs/f"
+
+
+def test_both_ends_of_a_long_history_yield_each_version_once(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, undelete_rows_max=5)) as driver:
+        versioned_bucket(driver, "/logs")
+        revisions = [driver.put("/logs/f", b"data").revision for _ in range(10)]
+        set_rule(driver, noncurrent_s=1, noncurrent_keep=1)
+        assert expire_history(driver) == revisions[:-2]
