@@ -166,7 +166,7 @@ async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -
 
 async def test_chunk_that_an_earlier_round_found_referenced_is_collected_after_its_release(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, 1) as single:
-        await single.put("/f", bytes(limits.INLINE_BYTES_MAX + 1))
+        await single.put("/f", bytes(limits.INLINE_FILE_BYTES_MAX + 1))
         await single.collect_garbage()
         assert single.digests("n1")
         for command in (SetSettings({"history_age_s": 0}), Remove("/f")):

@@ -10,7 +10,7 @@ from tests.support.three_services import GRACE_S, FakeCluster
 
 
 async def test_grace_period_restarts_for_a_chunk_that_was_referenced_again(three: FakeCluster) -> None:
-    data = bytes(limits.INLINE_BYTES_MAX + 1)
+    data = bytes(limits.INLINE_FILE_BYTES_MAX + 1)
     digest = hash_chunk(data)
     store = three.stores["n3"]
     collector = three.services["n3"].remote_collector
