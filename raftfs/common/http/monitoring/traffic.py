@@ -20,6 +20,8 @@ _COUNTED_ROUTES: Final = frozenset(
         "upload",
         "rename",
         "copy",
+        "copy-version",
+        "compose",
         "undelete",
         "forget",
         "delete-keys",

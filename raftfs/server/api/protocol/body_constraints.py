@@ -81,6 +81,7 @@ _FIELDS: Final[dict[type[BaseModel], dict[str, _Schema]]] = {
         "events": {"minItems": 1, "items": _matching("s3:.+")},
     },
     buckets.HistoryPolicy: {"age_s": {"maximum": limits.HISTORY_AGE_S_MAX}},
+    transactions.CopyVersionRequest: {"source": PATH_SCHEMA, "target": PATH_SCHEMA},
     replication.Marker: {"paths": {"items": PATH_SCHEMA}},
     replication.FailedPath: {"path": PATH_SCHEMA},
     users.UserRequest: {"secret": _CHOSEN_SECRET, "policies": {"items": _matching("[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")}},
