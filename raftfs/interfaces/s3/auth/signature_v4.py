@@ -26,7 +26,6 @@ from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, PAYLOAD_HASH, S3
 from raftfs.interfaces.s3.protocol.xml import format_time
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
-_SHA256_BLOCK_BYTES: Final = 64
 UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
 EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()
 CLOCK_SKEW_MAX: Final = timedelta(minutes=15)
@@ -86,23 +85,15 @@ class _SigningTime(NamedTuple):
 
 
 @lru_cache(2048)
-def _keyed_hashes(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
-    """Return the inner and the outer hash of HMAC (RFC 2104), to copy. OpenSSL's HMAC takes longer to set up or to copy
-    than to hash a short text."""
-    assert len(key) <= _SHA256_BLOCK_BYTES, "a signing key is a digest"
-    block = key.ljust(_SHA256_BLOCK_BYTES, b"\0")
-    inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in block))
-    outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
-    return inner, outer
+def _keyed_hmac(key: bytes) -> hmac.HMAC:
+    """Return an HMAC to copy. Setting one up takes longer than hashing a short text."""
+    return hmac.new(key, digestmod="sha256")
 
 
 def _sign(key: bytes, text: str) -> str:
-    keyed_inner, keyed_outer = _keyed_hashes(key)
-    inner = keyed_inner.copy()
-    inner.update(text.encode("utf-8", "surrogateescape"))
-    outer = keyed_outer.copy()
-    outer.update(inner.digest())
-    return outer.hexdigest()
+    mac = _keyed_hmac(key).copy()
+    mac.update(text.encode("utf-8", "surrogateescape"))
+    return mac.hexdigest()
 
 
 @lru_cache(2048)
