@@ -46,7 +46,8 @@ NEEDS = {
     "raftfs/server/offline/*": "test-cluster tests/server/offline tests/system/corruption tests/system/operations",
     "raftfs/server/dashboard/*": "test-cluster tests/server/dashboard",
     "raftfs/interfaces/s3/*": (
-        "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security"
+        "test-cluster test-clients general providers interfaces tests/interfaces/s3 tests/system/security "
+        "tests/system/s3_linearizability"
     ),
     "raftfs/interfaces/webdav/*": "test-cluster interfaces tests/interfaces/webdav",
     "raftfs/interfaces/mount/*": "test-cluster mounts interfaces syncs tests/interfaces/mount",

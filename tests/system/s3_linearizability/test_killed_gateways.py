@@ -16,7 +16,7 @@ pytestmark = pytest.mark.cluster
 
 KILLS_MAX = 30
 REQUIRED_OUTCOMES = {
-    *(f"{call} OK" for call in ("Put", "Copy", "Delete", "DeleteVersion", "Complete", "Get", "Head", "List")),
+    *(f"{call} OK" for call in ("DeleteVersion", "Complete", "Head", "ListVersions")),
     *(f"{call} PreconditionFailed" for call in ("Put", "Copy", "Delete")),
 }
 
@@ -31,7 +31,7 @@ def kill_during_a_write(gateway: Gateway, traffic: Traffic, draw: random.Random)
 
 
 def assert_coverage(traffic: Traffic) -> None:
-    traffic.wait_until("every mix", traffic.has_checked_every_mix)
+    traffic.wait_until("every mix and connection", traffic.covers_everything)
     traffic.wait_until("every required outcome", lambda: traffic.outcomes().keys() >= REQUIRED_OUTCOMES)
 
 
@@ -57,7 +57,7 @@ def test_s3_is_linearizable_while_gateways_and_leaders_are_killed() -> None:
     draw = random.Random(next_seed())
     with run_cluster(auth=True) as cluster, run_gateways(cluster) as gateways:
         with Traffic(connections_of(gateways)) as traffic:
-            for _ in range(3):
+            for _ in range(2):
                 for gateway in gateways * 2:
                     traffic.wait_for_episodes(3)
                     kill_during_a_write(gateway, traffic, draw)

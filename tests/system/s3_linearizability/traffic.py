@@ -15,6 +15,7 @@ from tests.support.clusters import wait_until
 from tests.support.seeds import next_seed
 from tests.system.s3_linearizability.checker import allow_separate_steps, find_violation
 from tests.system.s3_linearizability.episode import MIXES, Episode
+from tests.system.s3_linearizability.model import OK, Copy, Delete, Get, List, Put
 
 
 class Traffic:
@@ -51,10 +52,17 @@ class Traffic:
         self.wait_until("more episodes", lambda: len(self._episodes) >= goal)
 
     def wait_for_every_mix(self) -> None:
-        self.wait_for_episodes(len(self._variants))
+        first = len(self._episodes)
+        self.wait_until("every mix, and successes on every connection", lambda: self.covers_everything(first))
 
-    def has_checked_every_mix(self) -> bool:
-        return {(episode.mix, episode.is_versioned) for episode in self._episodes} == set(self._variants)
+    def covers_everything(self, first_episode: int = 0) -> bool:
+        """Whether every mix was checked, and every connection worked: a gateway that only fails is linearizable."""
+        episodes = self._episodes[first_episode:]
+        if {(episode.mix, episode.is_versioned) for episode in episodes} != set(self._variants):
+            return False
+        operations = (one for episode in episodes for one in episode.history if one.has_result)
+        successes = {(one.client, type(one.call)) for one in operations if one.result.startswith(OK)}
+        return successes.issuperset(itertools.product(self._connections, (Put, Copy, Delete, Get, List)))
 
     def wait_until(self, what: str, is_done: Callable[[], bool]) -> None:
         """Wait for a condition, but fail as soon as an episode does."""
