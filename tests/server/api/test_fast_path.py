@@ -164,7 +164,7 @@ async def test_pipelined_fast_path_requests_get_responses_in_order(tmp_path: Pat
         assert re.findall(rb"\r\n\r\n(\d+)(?=HTTP|\Z)", received) == [b"%d" % n for n in range(20)]
 
 
-@pytest.mark.parametrize("body", [b"x", b"x" * 66_000], ids=["inline", "chunk"])
+@pytest.mark.parametrize("body", [b"x", b"x" * 65_536], ids=["inline", "chunk"])
 async def test_puts_with_parameters_metadata_and_conditions_get_identical_responses(
     tmp_path: Path, body: bytes
 ) -> None:
