@@ -97,6 +97,7 @@ _MOVED: Final = {
     ("", "copying"): "backup migration portable",
     ("", "interfaces"): "csi mount s3 webdav",
     ("", "server"): "dashboard",
+    ("common.http", "common.protocol"): "routes",
     ("interfaces.s3.operations", "interfaces.s3.protocol"): "tar_archives",
     ("server.state.storage", "server.state.tables"): """
         authorship batch_insert clock_rewinds contents counters directory_times idempotency name_prefetch namespace

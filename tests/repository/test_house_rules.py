@@ -15,7 +15,7 @@ from functools import cached_property
 import pytest
 
 from docs.references.clients import new_names
-from raftfs.common.http.routes import ROUTES
+from raftfs.common.protocol.routes import ROUTES
 from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
 

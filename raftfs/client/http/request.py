@@ -14,7 +14,7 @@ from yarl import URL
 
 from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.http.resume import ResumableUpload
-from raftfs.common.http.routes import ROUTES, Delivery, Route, route_of
+from raftfs.common.protocol.routes import ROUTES, Delivery, Route, route_of
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.limits import INLINE_BYTES_MAX
 

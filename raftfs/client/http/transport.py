@@ -50,7 +50,6 @@ from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
 from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.stamps import record_stamps
 from raftfs.client.options import DefaultDeadline, check_duration
-from raftfs.common.http.routes import ROUTES, Delivery
 from raftfs.common.net.tls import explain, is_expiry, refused_by_server
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult
@@ -68,6 +67,7 @@ from raftfs.common.outgoing.uploads import parse_upload_offset
 from raftfs.common.protocol.headers import GRANTS_DIGEST
 from raftfs.common.protocol.misses import parse_miss, with_miss
 from raftfs.common.protocol.multiplexing_protocol import encode_headers
+from raftfs.common.protocol.routes import ROUTES, Delivery
 from raftfs.common.protocol.write_frames import DEFAULT_CONTENT_TYPE, FramedWrite, without_framed_headers
 from raftfs.errors import (
     BadAnswer,

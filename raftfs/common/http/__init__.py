@@ -1,4 +1,4 @@
-"""The HTTP server that nodes, frontends and gateways share, with the API's routes and header names.
+"""The HTTP server that nodes, frontends and gateways share, with the API's header names.
 
 ``connections`` parses bytes into a ``Request`` and sends the response, and ``monitoring`` records it. Every error, even
 one of the HTTP parser, becomes an RFC 9457 problem. The package must never send an error as plain text or a traceback,

@@ -28,13 +28,13 @@ from raftfs.common.http.monitoring.metrics import HttpMetrics
 from raftfs.common.http.proxies import NO_PROXIES, ReverseProxies
 from raftfs.common.http.request import Request
 from raftfs.common.http.response import Response, problem_response
-from raftfs.common.http.routes import ROUTES
 from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol.headers import GRANTS_DIGEST, TRANSFERRING
 from raftfs.common.protocol.misses import miss_of
+from raftfs.common.protocol.routes import ROUTES
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import DeadlineExceeded, IncompleteBody, MethodNotAllowed, RaftfsError, Unavailable
 from raftfs.limits import (

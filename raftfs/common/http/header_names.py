@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 from urllib.parse import quote
 
@@ -53,10 +52,6 @@ RETRY_AFTER_MS: Final = "Raftfs-Retry-After-Ms"  # Retry-After only allows whole
 TUS_VERSION: Final = "1.0.0"
 TUS_HEADERS: Final = {"Tus-Resumable": TUS_VERSION, "Tus-Version": TUS_VERSION}
 """Headers added to every response of the upload routes."""
-
-UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{22,64}")  # at least 16 random bytes, in base64
-
-DASHBOARD_PREFIX: Final = "/ui/"  # URL path of the dashboard's static files
 
 DOWNLOAD_COOKIE: Final = "raftfs_download"
 """A cookie that carries a token for browser downloads, which cannot send an Authorization header. The dashboard scopes

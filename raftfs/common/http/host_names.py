@@ -14,7 +14,7 @@ from functools import cache, lru_cache
 from urllib.parse import urlsplit
 
 from raftfs.common.http.request import Request
-from raftfs.common.http.routes import RequiredAccess
+from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import Forbidden
 

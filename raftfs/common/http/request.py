@@ -25,8 +25,8 @@ from raftfs.common.http.connection_shares import ConnectionShares
 from raftfs.common.http.error_disclosure import Disclosure
 from raftfs.common.http.interned_headers import InternedHeaders
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
-from raftfs.common.http.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.net.tls import common_name
+from raftfs.common.protocol.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.protocol.write_frames import FramedWrite
 from raftfs.errors import InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed, RaftfsError
 from raftfs.limits import QUERY_PARAMETERS_MAX, REQUEST_DEADLINE_S_MAX

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, Self
 
 from raftfs import limits
 
+UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{22,64}")  # at least 16 random bytes, in base64
 MULTIPART_ID: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
 """The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
 

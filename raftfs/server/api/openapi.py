@@ -14,7 +14,7 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json
 import raftfs
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.response import PROBLEM_CONTENT_TYPE
-from raftfs.common.http.routes import RequiredAccess
+from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.common.thread_pool import to_thread
 from raftfs.models import Problem
 from raftfs.server.api.protocol.body_constraints import add_constraints

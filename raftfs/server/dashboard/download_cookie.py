@@ -9,9 +9,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftfs.common.http.header_names import DASHBOARD_PREFIX, DOWNLOAD_COOKIE
+from raftfs.common.http.header_names import DOWNLOAD_COOKIE
 from raftfs.common.http.request import Request
 from raftfs.common.http.response import Response
+from raftfs.common.protocol.routes import DASHBOARD_PREFIX
 from raftfs.errors import InvalidRequest
 
 COOKIE_ROUTE: Final = f"{DASHBOARD_PREFIX}download-cookie"

@@ -7,9 +7,9 @@ import hashlib
 from pathlib import Path
 from typing import Final
 
-from raftfs.common.http.header_names import DASHBOARD_PREFIX
 from raftfs.common.http.request import Request
 from raftfs.common.http.response import Response
+from raftfs.common.protocol.routes import DASHBOARD_PREFIX
 from raftfs.errors import NoSuchRoute
 from raftfs.server.dashboard.download_cookie import COOKIE_ROUTE, cookie_response
 

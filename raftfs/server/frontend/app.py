@@ -17,8 +17,8 @@ from raftfs.common.http.monitoring.accepted_callers import AcceptedCallers
 from raftfs.common.http.rate_limits import AddressRateLimiter
 from raftfs.common.http.request import FLAG_SCHEMA
 from raftfs.common.http.response import health_response
-from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.net.tls import Credentials, dialing_credentials, frontend_credentials, watch_certificate_files
+from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.errors import Unavailable
 from raftfs.limits import CORS_ORIGINS_MAX
 from raftfs.server.dashboard.routes import page_response

@@ -12,11 +12,11 @@ import aiohttp
 from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names, json_response
-from raftfs.common.http.routes import ROUTES, Delivery
 from raftfs.common.net.file_parts import SocketPart
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
+from raftfs.common.protocol.routes import ROUTES, Delivery
 from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, buffer_response, end_to_end_headers, forward_headers

@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.http import Request, Response, header_names
-from raftfs.common.http.routes import ROUTES
 from raftfs.common.net.tokens import make_key
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult
 from raftfs.common.outgoing.retry_rule import (
@@ -29,6 +28,7 @@ from raftfs.common.outgoing.retry_rule import (
 )
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS, NodeResponse
 from raftfs.common.protocol.multiplexing_protocol import FramedResponse
+from raftfs.common.protocol.routes import ROUTES
 from raftfs.server.frontend.error_details import error_detail, retry_after_s
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.resumable_put import ResumablePut

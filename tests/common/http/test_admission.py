@@ -23,8 +23,8 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
-from raftfs.common.http.routes import ROUTES
 from raftfs.common.net.tls import server_context
+from raftfs.common.protocol.routes import ROUTES
 from raftfs.interfaces.s3.admission import S3AdmissionPolicy
 from raftfs.server.frontend.upstream import Upstream
 from tests.common.http.admission_site import SIZES, RecordingApp, Site, until

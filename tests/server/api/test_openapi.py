@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import pytest
 
 from raftfs.common.http import HttpMetrics, Request, Response
-from raftfs.common.http.routes import ROUTES, RequiredAccess
+from raftfs.common.protocol.routes import ROUTES, RequiredAccess
 from raftfs.server.api.openapi import document
 from raftfs.server.api.protocol.operations import ApiOperation, all_operations, operation
 from raftfs.server.api.protocol.parameters import FORWARD

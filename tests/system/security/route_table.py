@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftfs.common.http.routes import Route
+from raftfs.common.protocol.routes import Route
 from raftfs.models.configuration import SECTIONS
 from raftfs.models.iam_policy import CANNED_POLICIES
 from tests.system.security.canary_cluster import TUS, Caller, Rule, needs

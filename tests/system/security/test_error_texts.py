@@ -19,7 +19,7 @@ from raftfs.client.caller_authenticator import CallerAuthenticator
 from raftfs.client.options import Options
 from raftfs.common.http import HttpServer
 from raftfs.common.http.error_disclosure import Disclosure, redact_error
-from raftfs.common.http.routes import ROUTES, RequiredAccess
+from raftfs.common.protocol.routes import ROUTES, RequiredAccess
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache

@@ -16,7 +16,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from raftfs.common.http.routes import ROUTES, RequiredAccess, Route, find_route
+from raftfs.common.protocol.routes import ROUTES, RequiredAccess, Route, find_route
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend

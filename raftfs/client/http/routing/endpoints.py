@@ -24,8 +24,8 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.routing.member_ranking import MemberRanking
 from raftfs.client.options import Options
 from raftfs.common.backoff import Backoff
-from raftfs.common.http.routes import Delivery
 from raftfs.common.outgoing.sessions import NodeResponse
+from raftfs.common.protocol.routes import Delivery
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, Protocol
 
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.response import Response, problem_response
-from raftfs.common.http.routes import find_route
+from raftfs.common.protocol.routes import find_route
 from raftfs.errors import NoSuchRoute, Overloaded
 from raftfs.limits import ADMISSION_LATENCY_S, BUFFERED_BODY_BYTES_MAX, FRAMED_WINDOW_S, PLAIN_BODY_BYTES_MAX
 

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.rate_limits import AddressRateLimiter
-from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.net.tls import dns_names
 from raftfs.common.net.tokens import digest_of
 from raftfs.common.paths import ROOT
 from raftfs.common.protocol.headers import GRANTS_DIGEST, PROBE
+from raftfs.common.protocol.routes import RequiredAccess
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import AccessControl

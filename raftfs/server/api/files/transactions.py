@@ -8,9 +8,10 @@ import msgspec
 
 from raftfs import errors
 from raftfs.common.buckets import NULL_ID
-from raftfs.common.http import Request, Response, header_names, json_response
+from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
 from raftfs.common.protocol.headers import SPARES_SETTINGS, STORE_REVISIONS
+from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
 from raftfs.models import CopyRequest, MoveRequest, PublicRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
@@ -258,7 +259,7 @@ def _parse_condition(body: shapes.Precondition) -> commands.Condition:
 
 
 def _check_upload_name(name: str) -> str:
-    if header_names.UPLOAD_NAME.fullmatch(name) is None:
+    if UPLOAD_NAME.fullmatch(name) is None:
         raise errors.InvalidRequest(f"{name!r} is not a valid upload name")
     return name
 

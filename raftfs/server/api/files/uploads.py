@@ -20,6 +20,7 @@ from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
 from raftfs.common.net.tokens import make_upload_name, part_name
 from raftfs.common.paths import normalize
+from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.server.api.protocol.body_headers import reject_content_range, reject_encoded_body
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match
@@ -339,7 +340,7 @@ def _parse_patched_range(request: Request, name: str, offset: int) -> UploadRang
     source = query.get("source_upload")
     if source is None:
         return None
-    if source == name or header_names.UPLOAD_NAME.fullmatch(source) is None:
+    if source == name or UPLOAD_NAME.fullmatch(source) is None:
         raise InvalidRequest(f"query parameter source_upload={source!r} must be the name of another upload")
     others = ("sizes", "source", "source_revision", "source_version", "source_offset")
     if "offset" not in query or "source_length" not in query or any(other in query for other in others):
@@ -380,7 +381,7 @@ def _parse_batch_sizes(name: str, offset: int, text: str) -> list[int]:
         raise InvalidRequest(
             "query parameters 'sizes' and 'offset' cannot be combined: a batch of uploads must be sent in one request"
         )
-    if header_names.UPLOAD_NAME.fullmatch(part_name(name, limits.UPLOADS_TOGETHER_MAX)) is None:
+    if UPLOAD_NAME.fullmatch(part_name(name, limits.UPLOADS_TOGETHER_MAX)) is None:
         raise InvalidRequest(f"upload={name!r} is too long to add the suffixes (-0, -1, ...) that name its parts")
     return [int(size) for size in sizes]
 

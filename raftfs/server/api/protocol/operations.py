@@ -1,7 +1,7 @@
 """Route declarations. The ``operation`` decorator states what a handler accepts and returns. Declarations drive
 dispatch, the rejection of unknown query parameters, the OpenAPI document and the HTTP reference.
 
-The method and path must be in ``raftfs.common.http.routes.ROUTES``. A coroutine handler responds directly, on any node.
+The method and path must be in ``common.protocol.routes.ROUTES``. A coroutine handler responds directly, on any node.
 Any other handler validates the request and returns a ``PreparedWrite``, which the leader executes. Use ``json_writes``
 for writes whose body is JSON or empty, and ``parameters`` for shared parameters.
 
@@ -22,7 +22,7 @@ from pydantic import BaseModel
 from raftfs import errors
 from raftfs.common.http.header_names import WRITE_METHODS
 from raftfs.common.http.request import Schema
-from raftfs.common.http.routes import ROUTES, RequiredAccess
+from raftfs.common.protocol.routes import ROUTES, RequiredAccess
 from raftfs.errors import RaftfsError
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ def operation(
     method, path = target.split(" ")
     route = _ROUTE_NAME_BY_PATH.get(path)
     if route is None or method not in ROUTES[route].methods:
-        raise ValueError(f"raftfs.common.http.routes.ROUTES has no {target}")
+        raise ValueError(f"raftfs.common.protocol.routes.ROUTES has no {target}")
     contents = body if isinstance(body, tuple) else (body,)
 
     def register(handler: _Function) -> _Function:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from raftfs.common.http import Request, header_names
 from raftfs.common.http.request import QueryParameters, decode_path, is_digits
-from raftfs.common.http.routes import RequiredAccess
 from raftfs.common.paths import normalize
+from raftfs.common.protocol.routes import RequiredAccess
+from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import InvalidPath, InvalidRequest
 from raftfs.limits import UPLOAD_NAME_BYTES_MAX
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
@@ -28,7 +29,7 @@ def parse_upload_options(query: QueryParameters) -> tuple[str | None, int]:
     name, offset = query.get("upload"), query.get("offset") or 0
     if name is None and offset:
         raise InvalidRequest("query parameter 'offset' requires upload=NAME")
-    if name is not None and header_names.UPLOAD_NAME.fullmatch(name) is None:
+    if name is not None and UPLOAD_NAME.fullmatch(name) is None:
         raise InvalidRequest(
             f"query parameter upload={name!r} must consist of 22 to {UPLOAD_NAME_BYTES_MAX} letters, digits, - and _; "
             "generate it from at least 16 random bytes, because any client that knows the name can write to the "

@@ -11,6 +11,7 @@ from raftfs.common.http.request import Schema
 from raftfs.common.net.tokens import TOKEN_NAME
 from raftfs.common.protocol.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, VERSION_ID
 from raftfs.common.protocol.headers import PUBLIC as PUBLIC_HEADER
+from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.limits import REVISIONS_MAX
 from raftfs.server.api.protocol.operations import Parameter
 
@@ -78,7 +79,7 @@ CURSOR: Final = Parameter("cursor", "The `next` value from the previous page.")
 LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
                          int_schema(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
 
-UPLOAD_NAME_SCHEMA: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
+UPLOAD_NAME_SCHEMA: Final = {"type": "string", "pattern": f"^{UPLOAD_NAME.pattern}$"}
 
 PATH_COMPONENT: Final = r"(?:\.?[^/.\x00]|\.\.[^/\x00])[^/\x00]*"  # not . or ..; many languages have no lookahead
 PATH_SCHEMA: Final[dict[str, Any]] = {

@@ -8,8 +8,10 @@ from collections.abc import Mapping
 from enum import Enum
 from typing import Final, NamedTuple
 
-from raftfs.common.http.header_names import DASHBOARD_PREFIX, UPLOAD_NAME
+from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import NoSuchRoute
+
+DASHBOARD_PREFIX: Final = "/ui/"  # URL path of the dashboard's static files
 
 
 class RequiredAccess(Enum):
