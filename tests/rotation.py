@@ -40,7 +40,7 @@ GROUPS = (  # a case belongs to the first group that has its path
     Group(("tests/deploy",), slices=3),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended
     Group(("tests/system/recovery", "tests/system/s3_clients"), slices=3, workers=2),
-    Group(("tests",), slices=20, workers=3),
+    Group(("tests",), slices=32, workers=3),
 )
 
 PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
