@@ -256,7 +256,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
     ),
     # See ``access.access_policies``. It is MessagePack, or NULL if there are none.
     7: ("ALTER TABLE access_policy ADD COLUMN denials BLOB",),
-    # See ``keys.implicit_directories``.
+    # See ``lifecycle.implicit_directories``.
     8: ("CREATE INDEX share_link_by_path ON share (path) WHERE digest IS NOT NULL",),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -294,7 +294,7 @@ def count_statements(driver: Driver, commands: Sequence[Command]) -> int:
     """Apply the commands as one entry, each with an idempotency key, and return the number of SQL statements."""
     statements = list[str]()
     driver.machine._db.set_trace_callback(statements.append)
-    results = driver.apply_entry(*(encode(Envelope(each, 1, repr(each), b"f")) for each in commands))
+    results = driver.apply_entry(*(encode(Envelope(each, 1, repr(each)[:200], b"f")) for each in commands))
     assert all(result.code < Code.NOT_FOUND for result in results)
     return len(statements)
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 import raftfs
-from raftfs.server.state.command_properties import Added, added_fields, record_types_in
+from raftfs.server.state.command_properties import Added, added_fields
 from raftfs.server.state.commands import (
     AccessPolicy,
     BucketPolicy,
@@ -112,6 +112,16 @@ def encoded_lengths(value: object, raw: object) -> Iterator[tuple[type, int]]:
             yield from encoded_lengths(item, raw_item)
 
 
+def record_types_in_format(annotation: object, format: int) -> Iterator[type]:
+    """Omit the records that only fields of later formats contain."""
+    if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
+        yield annotation
+        for field in fields_of(annotation)[: len(fields_in_format(annotation, format))]:
+            yield from record_types_in_format(field.type, format)
+    for argument in get_args(annotation):
+        yield from record_types_in_format(argument, format)
+
+
 def test_fields_of_nested_records_that_the_last_release_lacked_are_declared_as_added() -> None:
     format = max(FULLY_RECORDED)
     recorded = {FailedReplicationPath: 3}  # the log of format 7 happens to have none
@@ -122,8 +132,7 @@ def test_fields_of_nested_records_that_the_last_release_lacked_are_declared_as_a
     released = set()
     for command in get_args(Command):
         if command.properties.since <= format:
-            for field in fields_of(command)[: len(fields_in_format(command, format))]:
-                released.update(record_types_in(field.type))
+            released.update(record_types_in_format(command, format))
     # Bucket settings are encoded by name, and ``min_format_to_propose`` checks those names.
     records = [kind for kind in released - set(get_args(Command)) if kind.__struct_config__.array_like]
     declared = {kind: len(fields_in_format(kind, format)) for kind in records}

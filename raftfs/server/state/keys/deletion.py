@@ -15,7 +15,7 @@ from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Handler
 from raftfs.server.state.keys.directory_keys import replacing_attributes
-from raftfs.server.state.keys.implicit_directories import ImplicitDirectories
+from raftfs.server.state.lifecycle.implicit_directories import ImplicitDirectories
 from raftfs.server.state.object_lock.versions import LockedVersions
 from raftfs.server.state.queries.path_history import Removal
 from raftfs.server.state.queries.version_lookup import FoundVersion

@@ -22,7 +22,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
-from raftfs.server.state.keys.implicit_directories import ImplicitDirectories
+from raftfs.server.state.lifecycle.implicit_directories import ImplicitDirectories
 from raftfs.server.state.lifecycle.purges import record_purge
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import LifecycleTable, load_lifecycle
