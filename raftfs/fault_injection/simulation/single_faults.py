@@ -101,12 +101,14 @@ class SingleFaultScenarios:
         leader.start()
 
     async def _isolate_the_leader(self) -> None:
-        """Partition the leader in both directions. It must step down within the maximum election timeout."""
+        """Partition the leader in both directions. It must step down within the maximum election timeout, which the
+        slow responses during the earlier faults may still extend."""
         leader = self._leader()
+        timeout_s = leader.consensus._raft.context.contact_timeout_s
         cut = [link for name in self._follower_names(leader) for link in ((leader.name, name), (name, leader.name))]
         self._trace("leader silenced", leader.name)
         self._network.partition_links(cut)
-        await asyncio.sleep(self._election_timeout_max_s + _SLACK_S)
+        await asyncio.sleep(timeout_s + _SLACK_S)
         if leader.consensus.is_leader:
             raise Violation("check-quorum", f"{leader.name} leads on without a quorum")
         self._network.heal_links(cut)
