@@ -75,17 +75,20 @@ class DatabaseReaderThread:
         self._open = open_reader
         self._pool = ThreadPoolExecutor(1, thread_name_prefix=name)
         self._reader: Reader | None = None
+        self.pending_calls = 0
 
     async def call(self, function: Callable[[Reader], T]) -> T:
         """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
         dropped, and a running call stops at its next ``raise_if_read_cancelled``."""
         context, cancelled = contextvars.copy_context(), threading.Event()
         context.run(CANCEL_EVENT.set, cancelled)
+        self.pending_calls += 1
         try:
             return await asyncio.get_running_loop().run_in_executor(
                 self._pool, context.run, self._call_in_thread, function
             )
         finally:
+            self.pending_calls -= 1
             cancelled.set()
 
     def _call_in_thread(self, function: Callable[[Reader], T]) -> T:

@@ -254,6 +254,7 @@ class ReadRoutes(RouteGroup):
             None if tops else path, read, partial(_list_with_version_ids, list_page),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
             needed="list", loop_steps_max=0 if "glob" in query else LOOP_LISTING_STEPS_MAX,  # a pattern can be slow
+            limit=query.get("limit") or 0,
         )  # fmt: skip
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))
@@ -274,6 +275,7 @@ class ReadRoutes(RouteGroup):
             prefix=query.get("prefix") or "",
             needed="list",
             loop_steps_max=LOOP_LISTING_STEPS_MAX,
+            limit=query.get("limit") or 0,
         )
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         response = Response(body, headers={"Cache-Control": "no-store"}, content_type=key_listing.MEDIA_TYPE)

@@ -65,6 +65,7 @@ from raftfs.server.state.version_tables.version_ids import load_versioning
 T = TypeVar("T")
 Found = TypeVar("Found", Stat, FileVersion)
 _DIGESTS_CACHED: Final = 16_384
+_LONG_QUERIES_MAX: Final = 256
 _READ_ATTEMPTS_MIN: Final = 3  # failed reads, about a second apart, before an export lists bytes as unreadable
 
 
@@ -87,6 +88,7 @@ class Files:
         self.holds, self.archive_slots = context.holds, ZipDownloadLimiter()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
         self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
+        self._long_queries: dict[tuple[str | None, str, int], None] = {}  # those that exceeded the loop's budget
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
@@ -243,14 +245,15 @@ class Files:
 
     async def query(
         self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
-        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0,
+        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0, limit: int = 0,
     ) -> tuple[T, ReadInfo]:  # fmt: skip
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
         ``get`` returns only names that start with ``prefix``. ``needed``: the permission for the path. Raises the
         errors of ``get``, and DeadlineExceeded.
 
-        With ``loop_steps_max``, it is first tried on the event loop, so it must be repeatable; see ``work_budget``."""
+        With ``loop_steps_max``, it is first tried on the event loop, so it must be repeatable; see ``work_budget``.
+        ``limit``: the size of its page."""
         if path is not None:
             require_listing_access(path, prefix)
         # A cursor pins the revision of the first page, which this node may not have reached yet.
@@ -267,11 +270,17 @@ class Files:
                 return get(reader), info
 
         result = None
+        # Beside a busy thread, the loop competes for the GIL at every row, so a futile attempt takes milliseconds.
+        kind = (path, prefix, limit)
+        if self._list_thread.pending_calls and kind in self._long_queries:
+            loop_steps_max = 0
         # Whether the root is still public depends on every bucket, which only the thread checks.
         if loop_steps_max and not (path == ROOT and is_share_visitor()):
             with suppress(OverBudget), self._reader.transaction():
                 info = self._read_gate.build_read_info(self._reader, shown, age_ms)
                 result = self._reader.run_query(run_within_budget, loop_steps_max, partial(get, self._reader)), info
+            if result is None:
+                lru_put(self._long_queries, kind, None, _LONG_QUERIES_MAX)
         if result is None:
             try:
                 async with asyncio.timeout_at(deadline_s):
