@@ -326,7 +326,7 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
     """Elsewhere, a handler that exists only for old servers may reword the error, or be one call of such a module."""
     if not source.name.startswith(CLIENTS):
         return
-    if re.search(r"/legacy(/[a-z]\w+)?\.py$", source.name):
+    if re.search(r"/legacy([/_][a-z]\w+)?\.py$", source.name):
         if not re.search(r"\d\.\d+\.\d", ast.get_docstring(source.tree) or ""):
             yield f"{source.name}: the docstring does not name the releases that need it"
         return
@@ -340,7 +340,7 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
 
 
 def _legacy_modules(source: SourceFile) -> Iterator[str]:
-    yield "legacy"
+    yield from ("legacy", "legacy_format_5")
     for node in source.nodes:
         if isinstance(node, ast.ImportFrom) and (node.module or "").endswith(".legacy"):
             yield from (alias.name for alias in node.names)

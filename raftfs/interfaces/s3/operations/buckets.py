@@ -18,8 +18,8 @@ from raftfs.interfaces.s3 import cors
 from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.interfaces.s3.notify import rules as notifications
-from raftfs.interfaces.s3.operations import forced_deletion, policies, public_access
-from raftfs.interfaces.s3.operations.legacy import before_format_6, bucket_creation
+from raftfs.interfaces.s3.operations import forced_deletion, legacy_format_5, policies, public_access
+from raftfs.interfaces.s3.operations.legacy import bucket_creation
 from raftfs.interfaces.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.interfaces.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.interfaces.s3.operations.version_listing import bucket_has_versions
@@ -221,7 +221,7 @@ async def _configure(call: S3Call, **setting: Unpack[BucketChanges]) -> None:
         try:
             await call.store.buckets.set(call.bucket, **setting)
         except errors.UpgradeUnfinished:
-            await before_format_6.configure_bucket(call, directory, setting)
+            await legacy_format_5.configure_bucket(call, directory, setting)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     except errors.PreconditionFailed:

@@ -15,8 +15,7 @@ from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.bucket_settings import ENCRYPTION_HEADER
 from raftfs.interfaces.s3.call import S3Call, object_path, translate_write_errors
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions
-from raftfs.interfaces.s3.operations.object_versions import locate_current_version
-from raftfs.interfaces.s3.operations.objects import stat_object
+from raftfs.interfaces.s3.operations.object_versions import locate_current_version, stat_object
 from raftfs.interfaces.s3.protocol import attributes, checksums
 from raftfs.interfaces.s3.protocol.attributes import Checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error

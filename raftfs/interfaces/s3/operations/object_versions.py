@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from email.utils import formatdate
 from typing import Final
 
@@ -18,14 +18,14 @@ from raftfs.common.protocol.local_reads import LocalResponse
 from raftfs.common.protocol.misses import Miss, miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
-from raftfs.interfaces.s3.call import S3Call
+from raftfs.interfaces.s3.call import S3Call, object_path
+from raftfs.interfaces.s3.operations import legacy_format_5
 from raftfs.interfaces.s3.operations.key_history import (
     KeyHistoryEntry,
     is_revision,
     iter_key_history,
     select_visible_entries,
 )
-from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.protocol import attributes
 from raftfs.interfaces.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
 from raftfs.interfaces.s3.protocol.request import S3Request
@@ -54,7 +54,7 @@ async def find_version(call: S3Call, path: str, version: str, settings: BucketSe
     if not can_exist(version):
         return None
     if not settings.stores_version_ids:
-        return await before_format_6.find_version(call, path, version, settings)
+        return await legacy_format_5.find_version(call, path, version, settings)
     try:
         found = await call.store.history.show(path, version)
     except RaftfsError as error:
@@ -226,3 +226,37 @@ async def start_version_download(
         raise S3Error("NoSuchVersion", Key=call.key)
     # A read at an earlier revision shows the tags that the version had then.
     return opened if version is None else opened._replace(entry=version)
+
+
+async def stat_object(
+    call: S3Call, bucket: str | None = None, key: str | None = None, version: str | None = None
+) -> Entry:
+    """Return a version of an object, by default the one that the request names. A key that ends with a slash exists if
+    its directory is empty or has metadata."""
+    if bucket is None or key is None:
+        bucket, key, version = call.bucket, call.key, call.request.query.get("versionId")
+    path = object_path(bucket, key)
+    if not key.endswith("/"):
+        return await stat_version(call, path, version)
+    if version not in (None, NULL_ID):
+        raise S3Error("NoSuchVersion", Key=key)
+    try:
+        found = await _find_directory_key(call, path)
+    except (errors.NotFound, errors.NotADirectory) as error:
+        raise await call.not_found_error(bucket=bucket, miss=miss_of(error)) from None
+    except RaftfsError as error:
+        raise to_s3_error(error) from None
+    if found is None or found.path != path or found.type != "directory":
+        raise S3Error("NoSuchKey", Key=call.key)
+    return found
+
+
+async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
+    """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
+    try:
+        return await call.for_lookups().store.first_entry_in_key_order(path)
+    except (errors.Unauthorized, errors.Forbidden):  # a public key can be read, but not listed
+        with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
+            if (found := await call.store.stat(path)).public:
+                return found
+        raise

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.common import permissions
-from raftfs.common.buckets import NULL_ID
 from raftfs.common.http import Response
 from raftfs.common.http.conditions import ByteRange, has_conditions, if_range_matches, parse_byte_range_leniently
 from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
-from raftfs.common.protocol.misses import miss_of
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings
-from raftfs.interfaces.s3.call import S3Call, object_path, xml_response
+from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
-from raftfs.interfaces.s3.operations import public_access, writing
-from raftfs.interfaces.s3.operations.legacy import before_format_6
-from raftfs.interfaces.s3.operations.object_versions import start_version_download, stat_version
+from raftfs.interfaces.s3.operations import legacy_format_5, public_access, writing
+from raftfs.interfaces.s3.operations.object_versions import start_version_download, stat_object
 from raftfs.interfaces.s3.protocol import attributes, checksums, lock_headers, minio_metadata
 from raftfs.interfaces.s3.protocol.attributes import Checksums, StoredObject
 from raftfs.interfaces.s3.protocol.errors import (
@@ -63,7 +59,7 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if needs_share:
             with already_applied("The object was written"):
-                await before_format_6.share_version(call, written.revision)
+                await legacy_format_5.share_version(call, written.revision)
         return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)
@@ -225,40 +221,6 @@ def _not_modified_response(headers: dict[str, str]) -> Response:
     del headers["Content-Type"]
     attributes.drop_checksum_headers(headers)
     return Response(status=304, headers=headers)
-
-
-async def stat_object(
-    call: S3Call, bucket: str | None = None, key: str | None = None, version: str | None = None
-) -> Entry:
-    """Return a version of an object, by default the one that the request names. A key that ends with a slash exists if
-    its directory is empty or has metadata."""
-    if bucket is None or key is None:
-        bucket, key, version = call.bucket, call.key, call.request.query.get("versionId")
-    path = object_path(bucket, key)
-    if not key.endswith("/"):
-        return await stat_version(call, path, version)
-    if version not in (None, NULL_ID):
-        raise S3Error("NoSuchVersion", Key=key)
-    try:
-        found = await _find_directory_key(call, path)
-    except (errors.NotFound, errors.NotADirectory) as error:
-        raise await call.not_found_error(bucket=bucket, miss=miss_of(error)) from None
-    except RaftfsError as error:
-        raise to_s3_error(error) from None
-    if found is None or found.path != path or found.type != "directory":
-        raise S3Error("NoSuchKey", Key=call.key)
-    return found
-
-
-async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
-    """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
-    try:
-        return await call.for_lookups().store.first_entry_in_key_order(path)
-    except (errors.Unauthorized, errors.Forbidden):  # a public key can be read, but not listed
-        with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
-            if (found := await call.store.stat(path)).public:
-                return found
-        raise
 
 
 def parse_range(request: S3Request) -> RequestedRange:

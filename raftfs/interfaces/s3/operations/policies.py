@@ -8,8 +8,7 @@ from raftfs import errors, limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.common.http import Response
 from raftfs.interfaces.s3.call import S3Call, xml_response
-from raftfs.interfaces.s3.operations import covering_shares, public_access
-from raftfs.interfaces.s3.operations.legacy import before_format_6
+from raftfs.interfaces.s3.operations import covering_shares, legacy_format_5, public_access
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
 from raftfs.models import ShareEntry
 from raftfs.models.bucket_policy import (
@@ -48,7 +47,7 @@ async def get_policy_status(call: S3Call) -> Response:
     if bucket is not None:
         is_public = bucket.is_public
     else:
-        is_public = await before_format_6.is_bucket_public(call, document)
+        is_public = await legacy_format_5.is_bucket_public(call, document)
     return xml_response("PolicyStatus", {"IsPublic": "true" if is_public else "false"})
 
 

@@ -48,7 +48,7 @@ async def prepare_acl_before_write(call: S3Call) -> bool:
 
 async def prepare_public_write(call: S3Call) -> bool:
     """Make the request's write public. Return True if the cluster cannot do that yet, so that the caller must call
-    ``before_format_6.share_version`` after the write."""
+    ``legacy_format_5.share_version`` after the write."""
     await require_acls_enabled(call)  # the nodes would reject the write, but only after the whole transfer
     if await call.store.supports_public_versions():
         call.writes_public = not call.is_directory_key or await keeps_public_acl(call)

@@ -10,7 +10,7 @@ from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.transactions import Transaction
 from raftfs.common.buckets import CREATION_MARK
 from raftfs.interfaces.s3.call import S3Call
-from raftfs.interfaces.s3.operations.legacy import before_format_6
+from raftfs.interfaces.s3.operations import legacy_format_5
 
 _NO_EXPENDABLE_HISTORY: Final = (errors.InvalidRequest, errors.UpgradeUnfinished)
 """How a node up to release 0.4.1, and a newer one before data format 8, reject that setting of a new bucket."""
@@ -34,7 +34,7 @@ async def _commit_directory(call: S3Call, settings: BucketChanges, *, wants_lock
     if settings and await call.store.supports_public_versions():  # the same data format has typed settings
         changes.configure_bucket(call.bucket, **settings)
     elif settings:
-        changes.set_metadata(call.bucket_path, before_format_6.settings_as_metadata(settings))
+        changes.set_metadata(call.bucket_path, legacy_format_5.settings_as_metadata(settings))
     if is_marked:
         changes.set_metadata(call.bucket_path, CREATION_MARK)
     if wants_lock:

@@ -13,13 +13,13 @@ from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Pruned
 from raftfs.interfaces.s3.call import S3Call
 from raftfs.interfaces.s3.conditions import WriteCondition, write_condition
-from raftfs.interfaces.s3.operations import public_access
+from raftfs.interfaces.s3.operations import legacy_format_5, public_access
 from raftfs.interfaces.s3.operations.copy_request import (
     CopiedObject,
     CopyRequest,
     write_in_place,
 )
-from raftfs.interfaces.s3.operations.legacy import before_format_6, key_writes
+from raftfs.interfaces.s3.operations.legacy import key_writes
 from raftfs.interfaces.s3.protocol.errors import already_applied
 from raftfs.models import Entry
 from raftfs.models.transactions import ComposeOperation, ComposeRequest, OperationResult
@@ -42,7 +42,7 @@ async def copy(call: S3Call, request: CopyRequest) -> CopiedObject:
         written = await key_writes.commit(call, operation, condition)
     with already_applied("The object was copied"):
         if needs_share:
-            await before_format_6.share_version(call, written.revision)
+            await legacy_format_5.share_version(call, written.revision)
         created = await _stat_copy(call.for_lookups(), written.revision)
     entry = created.model_copy(update={"revision": written.revision, "version_id": written.version_id})
     return CopiedObject(entry, source_version_id)
@@ -63,6 +63,6 @@ async def complete(
     written = await key_writes.commit(call, ComposeOperation(**dict(request)), condition)
     if needs_share:
         with already_applied("The object was written"):
-            await before_format_6.share_version(call, written.revision)
+            await legacy_format_5.share_version(call, written.revision)
     await call.store.discard_uploads([multipart_name(multipart_id)])
     return written

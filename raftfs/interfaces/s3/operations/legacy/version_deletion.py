@@ -11,8 +11,8 @@ from raftfs.common.buckets import NULL_ID
 from raftfs.common.revisions import FileRevision
 from raftfs.interfaces.s3.call import S3Call, translate_write_errors
 from raftfs.interfaces.s3.conditions import DeleteCondition
+from raftfs.interfaces.s3.operations import legacy_format_5
 from raftfs.interfaces.s3.operations.key_history import first_visible_revision
-from raftfs.interfaces.s3.operations.legacy import before_format_6
 from raftfs.interfaces.s3.protocol import lock_headers
 from raftfs.interfaces.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.models import Entry, Removal, Version
@@ -23,7 +23,7 @@ async def purge_versions(call: S3Call, path: str, versions: Mapping[str, DeleteC
     """Delete versions of one file, whose conditions the caller has checked. Map the ID of each one that existed to
     whether it was a delete marker, or to the error that prevented its deletion."""
     if not (await call.bucket_settings_for(path)).stores_version_ids:
-        return await before_format_6.purge_versions(call, path, versions)
+        return await legacy_format_5.purge_versions(call, path, versions)
     outcomes: dict[str, bool | S3Error] = {}
     ids = list(versions)
     if (condition := versions.get(NULL_ID, DeleteCondition())) != DeleteCondition():

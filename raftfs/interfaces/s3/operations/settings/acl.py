@@ -14,9 +14,8 @@ from raftfs.common.buckets import NULL_ID, VERSIONING_KEY
 from raftfs.common.http import Response
 from raftfs.errors import RaftfsError
 from raftfs.interfaces.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
-from raftfs.interfaces.s3.operations import public_access
-from raftfs.interfaces.s3.operations.legacy import before_format_6
-from raftfs.interfaces.s3.operations.objects import stat_object
+from raftfs.interfaces.s3.operations import legacy_format_5, public_access
+from raftfs.interfaces.s3.operations.object_versions import stat_object
 from raftfs.interfaces.s3.operations.public_access import PRIVATE
 from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.attributes import OWNER_ID
@@ -78,7 +77,7 @@ async def _set_object_acl(call: S3Call, entry: Entry, *, public: bool) -> None:
     elif public:
         if call.is_directory_key:
             raise public_access.directory_acl_error()
-        await before_format_6.share_version(call, entry.contents_revision)
+        await legacy_format_5.share_version(call, entry.contents_revision)
 
 
 async def _set_flag(call: S3Call, *, public: bool) -> None:

@@ -12,7 +12,7 @@ from raftfs.common.http import Response
 from raftfs.interfaces.s3.bucket_settings import read_setting
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.operations.buckets import stat_bucket
-from raftfs.interfaces.s3.operations.objects import stat_object
+from raftfs.interfaces.s3.operations.object_versions import stat_object
 from raftfs.interfaces.s3.protocol import lock_headers
 from raftfs.interfaces.s3.protocol.errors import S3Error, directory_lock_error
 from raftfs.interfaces.s3.protocol.xml import Element, Value, format_time_ms
