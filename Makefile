@@ -71,7 +71,7 @@ test:  ## lint, types, unit tests, and the essential tests of servers, client, g
 test-changed:  ## `make test`, and the slower tests nearest to your changes since `main`: up to 10 minutes
 	@$(PYTHON) scripts/changed.py $(CHANGED)
 
-test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 20 minutes
+test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 28 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@scripts/clients.sh
 	@scripts/clients.sh --sign-in
@@ -84,7 +84,7 @@ test-clients:  ## real S3 clients of each SDK family do their everyday job, also
 	@$(SOME_IN_MEMORY) $(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 \
 		--dist worksteal $(PYTEST)
 
-test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and access control: 2 minutes, and root
+test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and access control: 1 minute, and root
 	@$(ENVIRONMENT)
 	@scripts/packages.sh
 	@$(BIN)/raftfs-nemesis --secure --duration 30 --seed 3 \
