@@ -9,24 +9,47 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool
 from raftfs.errors import Unavailable
 from raftfs.limits import CHUNK_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, WRITE_SLICE_BYTES
 
 
-def fast_part_bytes(free_bytes: int) -> int:
-    """Return the size of a fast client's next part. It is large because the disks are idle between parts."""
-    share_bytes = free_bytes // 2 // CHUNK_BYTES * CHUNK_BYTES
-    return max(PART_BYTES_MIN, min(share_bytes, PART_BYTES_MAX))
-
-
 class UploadSpool(Spool):
-    """A client's stream, which each attempt can read again from the durable offset."""
+    """A client's stream, which each attempt can read again from the durable offset.
 
-    def __init__(self) -> None:
+    A fast client's part takes its memory from ``budget``. If that is used up, the part queues for it, or with
+    ``overcommits`` gets PART_BYTES_MIN at once.
+    """
+
+    def __init__(self, budget: MemoryBudget, *, overcommits: bool = False) -> None:
         super().__init__(is_long=True)
+        self._budget = budget
+        self._overcommits = overcommits
+        self._memory = Reservation(budget)
         self._durable_offset = 0
         self._read_lock = asyncio.Lock()  # an attempt that is being cancelled may still be reading
+
+    def close(self) -> None:
+        super().close()
+        self._memory.release()
+
+    async def start_part(self, bytes_max: int = PART_BYTES_MAX) -> int:
+        """Return the size of the next part. That of a fast client is large, as the disks are idle between parts."""
+        self._memory.release()
+        share_bytes = self._budget.free_bytes // 2 // CHUNK_BYTES * CHUNK_BYTES
+        part_bytes = min(max(share_bytes, PART_BYTES_MIN), PART_BYTES_MAX, bytes_max)
+        if self.pace.is_slow or not await self._try_reserve(part_bytes):
+            self.spill()
+            return min(bytes_max, PART_BYTES_MIN)
+        self.stop_spilling()
+        self.on_spilled = self._memory.release
+        return part_bytes
+
+    async def _try_reserve(self, size: int) -> bool:
+        if self._overcommits and size > self._budget.free_bytes:
+            return True  # SPOOL_MEMORY_BYTES_MAX still applies
+        return await self._memory.try_acquire(size)
 
     def mark_durable(self, offset: int) -> None:
         self._durable_offset = offset

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator
-from typing import ClassVar, Final
+from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode
 
 import aiohttp
@@ -16,24 +16,22 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.common.http import Request, Response
+from raftfs.common.net.memory_budget import MemoryBudget
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
-from raftfs.common.outgoing.upload_spool import UploadSpool, fast_part_bytes
+from raftfs.common.outgoing.upload_spool import UploadSpool
 from raftfs.common.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.common.protocol.upload_names import Owner
-from raftfs.common.workers import Budget, Gauge
+from raftfs.common.workers import Gauge
 from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import Upstream, forward_headers
 
-_PARTS = Budget(Gauge.FORWARDED_PART_BYTES, limits.PARTS_BYTES_MAX)
+PART_MEMORY: Final = MemoryBudget(limits.PARTS_BYTES_MAX, gauge=Gauge.FORWARDED_PART_BYTES)
 _IDLE_MARGIN_S: Final = 5
 
 
 class ResumablePut(NamedUpload):
     """Sends one large PUT to the leader in parts: a file, or a named upload that the client does not resume itself.
     Create it before any of the body is sent, and ``close`` it at the end."""
-
-    total_part_bytes: ClassVar[int] = 0
-    """The total size of the current parts of this process's fast PUTs. Parts shrink as it nears PARTS_BYTES_MAX."""
 
     def __init__(self, upstream: Upstream, request: Request, *, requires_auth: bool) -> None:
         name = _staged_upload_name(request)
@@ -43,12 +41,11 @@ class ResumablePut(NamedUpload):
         self.is_private = name is None
         """True if the client does not know the upload, and so cannot resume it."""
         self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
-        self._spool = UploadSpool()  # the client's bytes from ``offset`` on
+        self._spool = UploadSpool(PART_MEMORY, overcommits=True)  # queueing would use up the request's timeout
         for piece in request.body.take_buffered_pieces():
             self._spool.append(piece)
         self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
         self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
-        self._part_bytes = 0  # this PUT's share of ``total_part_bytes``
         self.is_resuming = False
         """True if an earlier attempt has sent bytes, which may still be on their way to a leader."""
 
@@ -57,12 +54,6 @@ class ResumablePut(NamedUpload):
 
     def close(self) -> None:
         self._spool.close()
-        self._count_part_bytes(0)
-
-    def _count_part_bytes(self, size: int) -> None:
-        ResumablePut.total_part_bytes += size - self._part_bytes
-        _PARTS.report(ResumablePut.total_part_bytes)
-        self._part_bytes = size
 
     @staticmethod
     def supports(request: Request) -> bool:
@@ -100,9 +91,10 @@ class ResumablePut(NamedUpload):
         return response
 
     async def _send_part(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
+        part_bytes = await self._spool.start_part()
         body, target = self._request.body, self._request.target
         size = self._spool.end if body.is_complete else body.size
-        end = self.offset + max(self._start_part(), self._spool.end - self.offset)
+        end = self.offset + max(part_bytes, self._spool.end - self.offset)
         end = size if size is not None and size <= end else end - end % limits.CHUNK_BYTES
         query = self.query
         if size is not None:
@@ -119,16 +111,6 @@ class ResumablePut(NamedUpload):
         # With Expect, a node that is not the leader rejects the request before the body is sent.
         target += f"{'&' if '?' in target else '?'}{urlencode(query)}"
         return await self._upstream.send(leader, "PUT", target, headers, self._iter_part(end), expect=True)
-
-    def _start_part(self) -> int:
-        """Return the size of the next part, and count it unless it is retained on disk."""
-        self._count_part_bytes(0)
-        if self._spool.pace.is_slow:
-            return limits.PART_BYTES_MIN
-        self._count_part_bytes(fast_part_bytes(_PARTS.limit - ResumablePut.total_part_bytes))
-        self._spool.stop_spilling()
-        self._spool.on_spilled = lambda: self._count_part_bytes(0)
-        return self._part_bytes
 
     async def _iter_part(self, end: int) -> AsyncIterator[bytes]:
         """Yield the bytes from ``offset`` to ``end``. Raises IncompleteBody if the client's body is cut off."""

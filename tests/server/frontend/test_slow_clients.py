@@ -16,7 +16,7 @@ from raftfs import limits
 from raftfs.common.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.common.net.spool import ALL_SPOOLS
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.server.frontend.resumable_put import ResumablePut
+from raftfs.server.frontend.resumable_put import PART_MEMORY
 from tests.server.frontend.conftest import OpenFrontend
 from tests.support.slow_http import start_request
 from tests.support.three_services import until
@@ -53,8 +53,8 @@ async def test_slow_upload_is_resumed_from_the_disk_at_a_new_leader(
 ) -> None:
     async def slow_body() -> AsyncIterator[bytes]:
         yield DATA[:3_000_000]
-        await until(lambda: ResumablePut.total_part_bytes > 0)
-        await until(lambda: ResumablePut.total_part_bytes == 0)
+        await until(lambda: PART_MEMORY.free_bytes < limits.PARTS_BYTES_MAX)
+        await until(lambda: PART_MEMORY.free_bytes == limits.PARTS_BYTES_MAX)
         await until(lambda: ALL_SPOOLS.memory_bytes < 2 * limits.SLOW_CLIENT_BLOCK_BYTES)
         cluster.log.set_leader("n2")
         await cluster.nodes["n1"].stop()

@@ -14,12 +14,12 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import send_staging_request
-from raftfs.common.net.memory_budget import MemoryBudget, Reservation
+from raftfs.common.net.memory_budget import MemoryBudget
 from raftfs.common.net.spool import Spool, next_piece
-from raftfs.common.outgoing.upload_spool import UploadSpool, fast_part_bytes
+from raftfs.common.outgoing.upload_spool import UploadSpool
 from raftfs.common.workers import Gauge
 from raftfs.errors import InvalidRequest
-from raftfs.limits import BUFFERED_BODY_BYTES_MAX, PART_BYTES_MIN, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.limits import BUFFERED_BODY_BYTES_MAX, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
 
 _part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, gauge=Gauge.RELAYED_PART_BYTES)
 
@@ -32,8 +32,7 @@ class RelayedBody(SeekableBody):
         self._read_piece = partial(next_piece, source)
         self._total_bytes = total_bytes
         self.size = 0
-        self._spool = UploadSpool()
-        self._memory = Reservation(_part_memory)
+        self._spool = UploadSpool(_part_memory)
         self._reading: asyncio.Future[bytes] | None = None
 
     def __repr__(self) -> str:
@@ -41,20 +40,10 @@ class RelayedBody(SeekableBody):
 
     async def start_next_part(self) -> None:
         """Discard the current part, which must be durable, and wait for memory for the next one."""
-        spool = self._spool
-        spool.mark_durable(self.size)
-        self._memory.release()
+        self._spool.mark_durable(self.size)
         if not self.size:
-            await spool.receive_sample(self._read_piece, self._total_bytes)
-        left_bytes = self._total_bytes - self.size
-        part_bytes = min(left_bytes, fast_part_bytes(_part_memory.free_bytes))
-        if not spool.pace.is_slow and await self._memory.try_acquire(part_bytes):
-            spool.stop_spilling()
-            spool.on_spilled = self._memory.release
-        else:
-            part_bytes = min(left_bytes, PART_BYTES_MIN)
-            spool.spill()
-        self.size += part_bytes
+            await self._spool.receive_sample(self._read_piece, self._total_bytes)
+        self.size += await self._spool.start_part(self._total_bytes - self.size)
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         stop = self.size
@@ -72,7 +61,6 @@ class RelayedBody(SeekableBody):
 
     def close(self) -> None:
         self._spool.close()
-        self._memory.release()
         if self._reading is not None and not self._reading.cancel() and not self._reading.cancelled():
             self._reading.exception()  # marks it as retrieved
 
