@@ -26,10 +26,11 @@ DEPLOY ?=
 # Arguments of `make test-kubernetes`, for example `make test-kubernetes KUBERNETES="--only upgrade"`.
 KUBERNETES ?=
 
-# Options of pytest in the stages of tests, for example `make test PYTEST="-k uploads"`. Tests often wait, so three
-# workers suit two cores, and five for the tests with real processes.
+# Options of pytest in the stages of tests, for example `make test PYTEST="-k uploads"`. The numbers of workers suit
+# two cores: the more the tests of a stage wait, the more workers. Each one has to import all tests of its stage.
 PYTEST ?=
-WORKERS := --numprocesses 3
+QUICK_WORKERS := --numprocesses 2
+INTEGRATION_WORKERS := --numprocesses 4
 CLUSTER_WORKERS := --numprocesses 5
 # `make test-cluster` runs pytest twice, and a selection may match nothing in one of the runs (exit code 5).
 ALLOW_NO_MATCH := $(if $(PYTEST),|| [ $$? = 5 ])
@@ -91,7 +92,7 @@ test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and acces
 		--faults kill,kill-all,freeze,cut-off-leader,break-connections,kill-frontend
 
 test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 8 minutes, and root
-	@$(ENVIRONMENT) test clients conformance deploy
+	@$(ENVIRONMENT) test clients conformance deploy docs
 	@scripts/packages.sh
 	@scripts/clients.sh
 	@scripts/clients.sh --sign-in
@@ -118,7 +119,7 @@ lint:  ## formatting, lint, types, import rules and playbooks
 
 docs:  ## build the documentation into docs/_build/html
 	@$(ENVIRONMENT) docs
-	@$(MAKE) --no-print-directory check-docs
+	@$(BIN)/sphinx-build -q -W --keep-going -b html docs docs/_build/html
 
 package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debian that this machine has
 	@$(ENVIRONMENT) package
@@ -168,8 +169,9 @@ check-imports:
 check-playbooks:
 	@cd deploy && PATH="$(CURDIR)/$(BIN):$$PATH" ANSIBLE_INVENTORY_UNPARSED_FAILED=0 ansible-lint --offline
 
+# Checks the markup and all links. Writing the HTML takes minutes, so that is in a slice of the deep tests.
 check-docs:
-	@$(BIN)/sphinx-build -q -W --keep-going -b html docs docs/_build/html
+	@$(BIN)/sphinx-build -q -W --keep-going -b dummy docs docs/_build/dummy
 
 # All routes take minutes, so they are a slice of the deep tests.
 check-api:
@@ -188,11 +190,11 @@ slower-tests:
 	@$(MAKE) --no-print-directory --jobs=1 pytest-integration pytest-cluster
 
 pytest-quick:
-	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "not cluster and not integration and not deep" $(WORKERS) \
+	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "not cluster and not integration and not deep" $(QUICK_WORKERS) \
 		--dist worksteal $(PYTEST)
 
 pytest-integration:
-	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "integration and not cluster and not deep" $(WORKERS) \
+	+@$(ALL_IN_MEMORY) $(BIN)/python -m pytest -m "integration and not cluster and not deep" $(INTEGRATION_WORKERS) \
 		--dist worksteal $(PYTEST) $(ALLOW_NO_MATCH)
 
 pytest-cluster:

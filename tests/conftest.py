@@ -19,7 +19,7 @@ from hypothesis import settings
 from raftfs.client.environment import CLUSTER_VARIABLES
 from raftfs.testing import LocalCluster
 from tests.support.durations import duration_table
-from tests.support.stages import cases_outside_samples, stage_of, stages_in
+from tests.support.stages import STAGE_BY_SELECTION, cases_outside_samples, may_have_tests, stage_of
 
 if TYPE_CHECKING:
     from raftfs import Client
@@ -55,11 +55,6 @@ ALL_ON_DISK_DIRS = tuple(
 TMP_PATH_IN_MEMORY_DIRS = tuple(
     TESTS_ROOT / name for name in ("copying/replication", "system/recovery", "system/security", "system/upgrades")
 )
-# The Makefile's selections for the stages that only `stage_of` assigns. Any file may have tests of the others.
-STAGE_BY_SELECTION = {
-    "not cluster and not integration and not deep": "quick",
-    "integration and not cluster and not deep": "integration",
-}
 
 # pytest shows the operands of a failed assertion only in test modules, and in these support modules with many checks.
 pytest.register_assert_rewrite(
@@ -166,10 +161,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     stage = STAGE_BY_SELECTION.get(config.option.markexpr)
     if stage is None or TESTS_ROOT not in collection_path.parents:
         return None
-    path = collection_path.relative_to(TESTS_ROOT.parent).as_posix()
-    if collection_path.is_dir():
-        path += "/"
-    return stage not in stages_in(path) or None
+    return not may_have_tests(collection_path, stage) or None
 
 
 def _is_below(path: Path, folders: tuple[Path, ...]) -> bool:

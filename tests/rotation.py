@@ -27,20 +27,20 @@ class Group:
 
     paths: tuple[str, ...]
     slices: int
-    """Raise this when the slices of the group take more than about eight minutes on two cores."""
+    """Raise this when the slices of the group take more than about five minutes on two cores."""
     workers: int = 0
     """Without workers, the cases run one by one, as they must if they look for leftovers on the whole machine."""
 
 
 GROUPS = (  # a case belongs to the first group that has its path
-    Group(("tests/system/powercut",), slices=4),
-    Group(("tests/system/nemesis",), slices=3),
+    Group(("tests/system/powercut",), slices=6),
+    Group(("tests/system/nemesis",), slices=5),
     Group(("tests/copying/replication/test_nemesis.py",), slices=1),
     Group(("tests/system/interfaces",), slices=3),
     Group(("tests/deploy",), slices=3),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended
-    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=3, workers=2),
-    Group(("tests",), slices=32, workers=3),
+    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=6, workers=2),
+    Group(("tests",), slices=54, workers=3),
 )
 
 PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
@@ -48,7 +48,8 @@ PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
         "raftfs-nemesis --nodes 3 --duration 180 --seed 1",
         "raftfs-nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
     ),
-    ("python -m tests.system.conformance", "python -m tests.deploy --only deploy --seed 1"),
+    ("python -m tests.system.conformance", "sphinx-build -q -W --keep-going -b html docs docs/_build/html"),
+    ("python -m tests.deploy --only deploy --seed 1",),
     ("python -m tests.deploy --only full --seed 1",),
 )
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
@@ -37,17 +38,22 @@ class SourceFile:
     def tree(self) -> ast.Module:
         return ast.parse(self.text, filename=self.name)
 
+    def nodes(self, *types: type[ast.AST]) -> list[ast.AST]:
+        return [node for kind in types for node in self._nodes_by_type[kind]]
+
     @cached_property
-    def nodes(self) -> list[ast.AST]:
+    def _nodes_by_type(self) -> dict[type[ast.AST], list[ast.AST]]:
         """All nodes except the load and store contexts. This is faster than ``ast.walk``."""
         nodes: list[ast.AST] = [self.tree]
+        by_type = defaultdict(list)
         for node in nodes:
+            by_type[type(node)].append(node)
             for field in vars(node).values():
                 if isinstance(field, list):
                     nodes += [item for item in field if isinstance(item, ast.AST)]
                 elif isinstance(field, ast.AST) and not isinstance(field, ast.expr_context):
                     nodes.append(field)
-        return nodes
+        return by_type
 
     def is_in(self, *folders: str) -> bool:
         return self.name.split("/")[0] in folders
@@ -60,7 +66,7 @@ def one_module_owns_fsync(source: SourceFile) -> Iterator[str]:
     """The process must exit after a failed fsync, and only raftfs/common/disk/fsync.py implements that."""
     if not source.is_in(*PRODUCT) or source.name == "raftfs/common/disk/fsync.py":
         return
-    for node in source.nodes:
+    for node in source.nodes(ast.Attribute, ast.ImportFrom):
         if isinstance(node, ast.Attribute) and node.attr in ("fsync", "fdatasync") and _root_name(node) == "os":
             yield f"{source.name}:{node.lineno}: os.{node.attr} outside disk/fsync.py"
         if isinstance(node, ast.ImportFrom) and node.module == "os":
@@ -73,7 +79,7 @@ def nothing_is_pickled(source: SourceFile) -> Iterator[str]:
     """Loading a pickle executes code, so no pickle may be stored on disk or sent over the network."""
     if not source.is_in(*PRODUCT):
         return
-    for node in source.nodes:
+    for node in source.nodes(ast.Import, ast.ImportFrom):
         for module in _imported_modules(node):
             if module.split(".")[0] in ("pickle", "cloudpickle", "dill", "marshal", "shelve"):
                 yield f"{source.name}:{_line(node)}: imports {module}"
@@ -81,8 +87,8 @@ def nothing_is_pickled(source: SourceFile) -> Iterator[str]:
 
 def no_numbered_placeholders(source: SourceFile) -> Iterator[str]:
     """Python 3.12.0 to 3.12.3 warn about numbered SQL placeholders, which stops a node if warnings are errors."""
-    for node in source.nodes if source.is_in("raftfs") else ():
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
+    for node in source.nodes(ast.Constant) if source.is_in("raftfs") else ():
+        if isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
             yield f"{source.name}:{node.lineno}: a numbered placeholder; take ? or :name"
 
 
@@ -92,8 +98,8 @@ def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
         return
     if source.name == "tests/client/test_namespaces.py":  # it checks that users can patch the clients
         return
-    own = _names_from_own_packages(source.nodes)
-    for node in source.nodes:
+    own = _names_from_own_packages(source.nodes(ast.Import, ast.ImportFrom))
+    for node in source.nodes(ast.Import, ast.ImportFrom, ast.Call):
         if any(f"{module}.".startswith(("mock.", "unittest.mock.")) for module in _imported_modules(node)):
             yield f"{source.name}:{_line(node)}: imports a mocking library"
         if isinstance(node, ast.Call) and _root_name(node.func) == "monkeypatch" and node.args:
@@ -105,11 +111,10 @@ def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
 
 
 def functions_fit_a_screen(source: SourceFile) -> Iterator[str]:
-    for node in source.nodes:
-        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-            lines = (node.end_lineno or node.lineno) - node.lineno + 1
-            if lines > FUNCTION_LINES_MAX:
-                yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
+    for node in source.nodes(ast.FunctionDef, ast.AsyncFunctionDef):
+        lines = (node.end_lineno or node.lineno) - node.lineno + 1
+        if lines > FUNCTION_LINES_MAX:
+            yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
 
 
 def packages_have_a_docstring(source: SourceFile) -> Iterator[str]:
@@ -172,8 +177,8 @@ def new_names_are_used_in_tests(source: SourceFile) -> Iterator[str]:
     """Tests call what users call. A subclass can override only the earlier name, so ``super()`` may use it."""
     if not source.is_in("tests") or source.name.startswith(TESTS_WITH_EARLIER_NAMES):
         return
-    for node in source.nodes:
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in NEW_NAMES:
+    for node in source.nodes(ast.Call):
+        if isinstance(node.func, ast.Attribute) and node.func.attr in NEW_NAMES:
             name = node.func.attr
             receiver = ast.unparse(node.func.value).rpartition(".")[2]
             is_ambiguous = "_" not in name or name in AMBIGUOUS_NAMES
@@ -183,7 +188,7 @@ def new_names_are_used_in_tests(source: SourceFile) -> Iterator[str]:
 
 def no_test_module_is_imported(source: SourceFile) -> Iterator[str]:
     """Changing or deleting a test must not break the tests in other files."""
-    for node in source.nodes if source.is_in("tests", "bench") else ():
+    for node in source.nodes(ast.Import, ast.ImportFrom) if source.is_in("tests", "bench") else ():
         if any(module.startswith("tests.") and ".test_" in module for module in _imported_modules(node)):
             yield f"{source.name}:{_line(node)}: imports a test module; move the shared code to a support module"
 
@@ -294,7 +299,7 @@ def state_limits_come_from_the_format(source: SourceFile) -> Iterator[str]:
     if not source.name.startswith(STATE_MACHINE) or module in ("rules", *READ_ONLY):
         return
     found: list[tuple[int, str]] = []
-    for node in source.nodes:
+    for node in source.nodes(ast.Attribute, ast.ImportFrom):
         if isinstance(node, ast.Attribute) and _root_name(node) == "limits":
             found.append((node.lineno, node.attr))
         if isinstance(node, ast.ImportFrom) and node.module == "raftfs.limits":
@@ -330,7 +335,7 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
         if not re.search(r"\d\.\d+\.\d", ast.get_docstring(source.tree) or ""):
             yield f"{source.name}: the docstring does not name the releases that need it"
         return
-    for node in source.nodes:
+    for node in source.nodes(ast.Call, ast.ExceptHandler):
         if isinstance(node, ast.Call) and _root_name(node.func) == "suppress" and _are_old_server_errors(node.args):
             yield f"{source.name}:{node.lineno}: suppress a constant of client/api/legacy.py instead"
         if isinstance(node, ast.ExceptHandler) and _are_old_server_errors(getattr(node.type, "elts", [node.type])):
@@ -341,8 +346,8 @@ def old_servers_are_handled_in_legacy_modules(source: SourceFile) -> Iterator[st
 
 def _legacy_modules(source: SourceFile) -> Iterator[str]:
     yield from ("legacy", "legacy_format_5")
-    for node in source.nodes:
-        if isinstance(node, ast.ImportFrom) and (node.module or "").endswith(".legacy"):
+    for node in source.nodes(ast.ImportFrom):
+        if (node.module or "").endswith(".legacy"):
             yield from (alias.name for alias in node.names)
 
 

@@ -2,20 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-
 import pytest
 
+from tests.repository.collection import collect
 from tests.rotation import COLLECT_DEEP, EXCLUDED, SHARES, SLICES, commands_of, slice_of_commit
-from tests.support.repository import ROOT
-
-
-def collect(*arguments: str) -> list[str]:
-    command = [sys.executable, *arguments, "--collect-only", "--quiet"]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return [line for line in done.stdout.splitlines() if line.startswith("tests/")]
 
 
 @pytest.mark.cluster  # imports all tests

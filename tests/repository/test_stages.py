@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.repository.collection import collect
 from tests.support.repository import ROOT
-from tests.support.stages import STAGES, stage_of
+from tests.support.stages import STAGE_BY_SELECTION, STAGES, stage_of
 
 ENTRIES = [path for paths in STAGES.values() for path in paths]
 
@@ -32,3 +33,11 @@ def test_every_entry_names_a_test_once() -> None:
 )
 def test_longest_match_decides(node_id: str, stage: str) -> None:
     assert stage_of(node_id) == stage
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("selection", STAGE_BY_SELECTION)
+def test_files_that_a_stage_does_not_import_have_none_of_its_tests(selection: str) -> None:
+    from_all_files = collect("-m", "pytest", "-m", f"({selection})")  # any other spelling imports everything
+    assert from_all_files
+    assert sorted(collect("-m", "pytest", "-m", selection)) == sorted(from_all_files)

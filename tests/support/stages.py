@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.repository import ROOT
 
 # Directories, files and test functions below tests/. The longest match decides, and a test without a match is quick.
 # A test that is marked `cluster` or `deep` in its own file runs in that stage, unless this table names a later one.
@@ -44,6 +47,7 @@ STAGES = {
         "common/http/test_aiohttp_private_names.py",
         "compatibility/test_import_aliases.py",
         "deploy/test_package_help.py",
+        "docs/test_code_references.py",
         "docs/test_command_lines.py",
         "repository/test_import_rules.py",
         "repository/test_python_builds.py",
@@ -79,6 +83,8 @@ STAGES = {
         "server/state/storage/test_space_reclamation.py",
         "server/state/test_concurrent_readers.py",
         "server/state/test_format_stability.py::test_recorded_format_1_log_reproduces_its_hash_and_rows",
+        "server/state/test_format_stability.py::test_recorded_format_3_log_reproduces_its_hash_and_rows",
+        "server/state/test_format_stability.py::test_recorded_format_4_log_reproduces_its_hash_and_rows",
         "server/state/test_format_stability.py::test_recorded_format_5_log_reproduces_its_hash_and_rows",
         "server/state/test_format_stability.py::test_recorded_format_6_log_reproduces_its_hash_and_rows",
         "server/state/test_lifecycle_candidates.py",
@@ -120,15 +126,12 @@ STAGES = {
         "system/upgrades/",
         # What every CI run keeps of the files below.
         "cli/process/test_systemd.py::test_node_reports_readiness_leadership_watchdog_pings_and_shutdown",
-        "cli/process/test_workers.py::test_request_finishes_although_every_process_is_told_to_stop",
-        "interfaces/mount/content/test_unsaved_recovery.py::test_conflict_changes_nothing_and_both_versions_can_be_kept",
         "interfaces/mount/content/test_unsaved_recovery.py::test_copies_of_release_0_4_0",
         "interfaces/mount/content/test_unsaved_recovery.py::test_writes_truncation_and_holes_are_saved",
         "interfaces/mount/test_faults.py::test_synced_files_survive_a_crash_of_the_mount_and_the_cluster",
         "interfaces/mount/test_faults.py::test_writes_outside_the_token_scope_are_rejected",
         "system/install/test_client_package.py::test_import_contract_protects_the_packages_that_are_left_out",
         "system/install/test_client_package.py::test_requirements_are_those_of_the_full_package",
-        "system/tls/test_outgoing.py::test_webhook_of_a_watch",
     ),
     # Slow variations of tests that stay in the other stages. Whole files save the most, as each starts its own servers.
     "deep": (
@@ -146,11 +149,13 @@ STAGES = {
         "cli/commands/admin/test_token_revoke.py",
         "cli/commands/files/test_inspect_and_edit.py",
         "cli/commands/files/test_leases.py",
+        "cli/commands/files/test_pruned_files.py",
         "cli/commands/files/test_retention.py",
         "cli/commands/files/test_rules.py",
         "cli/commands/files/test_share.py",
         "cli/commands/servers/test_dev.py",
         "cli/commands/servers/test_mount.py",
+        "cli/kubernetes/test_jobs.py",
         "cli/kubernetes/test_witness.py",
         "cli/process/test_systemd.py",
         "cli/process/test_termination.py",
@@ -158,6 +163,7 @@ STAGES = {
         "cli/terminal/test_error_messages.py::test_user_error_is_reported_in_one_line_with_a_hint",
         "cli/test_dispatch.py::test_full_or_closed_stdout_gives_the_right_exit_code",
         "client/blocking/test_sources.py::test_blocking_calls",
+        "client/http/test_wrong_ports.py::test_only_a_call_without_a_timeout_or_an_earlier_response_gives_up",
         "common/http/test_admission_model.py",
         "compatibility/test_client_api.py::test_dir_and_jedi_offer_only_file_methods_and_namespaces",
         "compatibility/test_client_api.py::test_type_checkers_accept_both_names_and_reject_mistakes",
@@ -170,7 +176,11 @@ STAGES = {
         "copying/replication/test_providers.py",
         "copying/replication/test_reconfiguration.py",
         "copying/replication/test_skipped_files.py",
+        "copying/replication/test_source_identity.py",
+        "copying/replication/test_standby_clients.py",
         "copying/replication/test_version_histories.py",
+        "copying/replication/test_withheld_restore.py",
+        "deploy/test_inventories.py::test_concurrent_run_waits_for_the_lock_and_reports_it",
         "deploy/test_prometheus.py::test_each_alert_fires_on_its_condition_and_none_on_a_healthy_cluster",
         "deploy/test_variable_types.py",
         "docs/test_documents.py::test_wrong_example_is_detected_against_a_real_cluster",
@@ -181,6 +191,7 @@ STAGES = {
         "docs/test_example_types.py::test_all_python_examples_pass_strict_type_checking",
         "docs/test_mount_page.py",
         "embedded/test_application.py",
+        "embedded/test_guide.py::test_workers_share_a_node",
         "fsspec/test_open_files.py::test_random_operations",
         "helm/test_backup.py::test_job_prunes_only_after_it_has_verified",
         "interfaces/csi/node/test_default_owner.py",
@@ -188,6 +199,7 @@ STAGES = {
         "interfaces/csi/node/test_limits.py::test_a_volume_that_exceeds_its_limits_harms_no_other",
         "interfaces/mount/cache/test_kernel_cache.py",
         "interfaces/mount/cache/test_moved_out_of_subtree.py",
+        "interfaces/mount/cache/test_rollback_detection.py::test_a_mount_neither_reads_nor_writes_after_a_rollback",
         "interfaces/mount/cache/test_staleness_bounds.py::test_killed_mount_exits_while_an_expiry_waits_for_a_lock",
         "interfaces/mount/content/test_background_saves.py",
         "interfaces/mount/content/test_budget.py",
@@ -211,9 +223,11 @@ STAGES = {
         "interfaces/s3/test_health.py::test_readiness_needs_a_quorum",
         "interfaces/s3/test_leader_failures.py",
         "interfaces/s3/test_worker_state.py",
+        "interfaces/webdav/test_clients.py::test_large_file_is_streamed_in_bounded_memory",
         "interfaces/webdav/test_clients.py::test_puts_survive_leader_failures_without_client_retries",
         "repository/test_revision_types.py",
         "repository/test_rotation.py::test_every_deep_case_is_in_exactly_one_slice_unless_it_is_excluded",
+        "server/api/test_gateway_heartbeats.py::test_node_stays_reachable_after_huge_byte_counts",
         "server/dashboard/test_admin.py",
         "server/dashboard/test_amounts.py",
         "server/dashboard/test_buckets.py",
@@ -230,9 +244,12 @@ STAGES = {
         "server/dashboard/test_uploads.py",
         "server/dashboard/test_users.py",
         "server/dashboard/test_viewer.py",
+        "server/frontend/test_worker_state.py::test_every_worker_serves_metrics_while_no_node_responds",
+        "server/service/placement/test_draining.py::test_writes_during_rebalancing_and_removal_are_not_lost",
         "server/state/locking/test_leases.py::test_a_planted_bug_is_found",
         "server/state/storage/test_page_checksums.py::test_corruption_is_detected_or_harmless",
         "server/state/storage/test_patches.py::test_random_changes_match_a_byte_string_model",
+        "server/state/test_model.py::test_lifecycle_rules_and_keys_match_the_reference_model",
         "system/api_clients/test_generated.py::test_typescript_client",
         "system/corruption/test_processes.py",
         "system/corruption/test_rejoin.py",
@@ -244,6 +261,7 @@ STAGES = {
         "system/faults/test_frozen_servers.py",
         "system/faults/test_full_disk_advice.py",
         "system/faults/test_interrupted_uploads.py",
+        "system/faults/test_lease_availability.py",
         "system/faults/test_lease_queues.py",
         "system/faults/test_linearizability.py",
         "system/faults/test_misbehaving_clients.py",
@@ -257,6 +275,7 @@ STAGES = {
         "system/install/test_client_package.py",
         "system/install/test_make_run.py",
         "system/interfaces/test_checker.py::test_basic_operations_match_the_model_under_each_kind_of_fault",
+        "system/operations/test_erasure.py",
         "system/operations/test_graceful_shutdown.py",
         "system/operations/test_haproxy.py",
         "system/operations/test_history_retention.py",
@@ -268,23 +287,35 @@ STAGES = {
         "system/recovery/test_failback.py::test_a_partly_replicated_wipe_stays_undone",
         "system/recovery/test_failback.py::test_delta_tables_keep_their_rows",
         "system/recovery/test_off_site.py",
+        "system/recovery/test_random_buckets.py",
         "system/s3_clients/test_import_removed_keys.py::test_expired_service_account_counts_as_removed",
         "system/s3_clients/test_import_removed_keys.py::test_interrupted_import_and_keys_without_a_record",
+        "system/s3_clients/test_import_stores.py::test_garage",
         "system/s3_clients/test_import_stores.py::test_seaweedfs",
         "system/s3_clients/test_key_ids.py",
         "system/s3_clients/test_mc_commands.py::test_results_are_the_same_as_on_minio",
         "system/s3_clients/test_minio_policies.py",
+        "system/s3_clients/test_minio_setup.py",
         "system/s3_clients/test_policy_combinations.py::test_generated_policies_never_allow_more_than_on_minio",
         "system/s3_clients/test_public_policies.py",
         "system/s3_clients/test_root_key.py",
         "system/simulation/test_retention.py::test_every_command_and_optional_field_is_accepted_while_versions_are_retained",
+        "system/simulation/test_simulation.py::test_pending_read_completes_when_all_other_members_are_removed",
+        "system/simulation/test_work_bounds.py::test_work_does_not_grow_with_the_state",
         "system/tls/test_outgoing.py",
         "system/upgrades/test_copies_across_formats.py",
         "system/upgrades/test_slices_across_releases.py",
         "testing/test_cluster.py",
+        "testing/test_plugin.py::test_plugin_fixtures_work_in_an_external_suite",
     ),
 }
 _STAGE_BY_PATH = {f"tests/{path}": stage for stage, paths in STAGES.items() for path in paths}
+
+STAGE_BY_SELECTION = {  # the arguments of `pytest -m` in the Makefile
+    "not cluster and not integration and not deep": "quick",
+    "integration and not cluster and not deep": "integration",
+    "cluster and not deep": "cluster",
+}
 
 
 def stage_of(node_id: str) -> str:
@@ -293,9 +324,18 @@ def stage_of(node_id: str) -> str:
     return "quick" if longest is None else _STAGE_BY_PATH[longest]
 
 
-def stages_in(path: str) -> set[str]:
-    """Return the stages that ``STAGES`` gives to the tests of a file, or of a directory that ends with a slash."""
-    return {stage_of(path)} | {stage for entry, stage in _STAGE_BY_PATH.items() if entry.startswith(path)}
+def may_have_tests(path: Path, stage: str) -> bool:
+    """Return False if a file or directory has no test of this stage, without importing it."""
+    name = path.relative_to(ROOT).as_posix()
+    if path.is_dir():
+        name += "/"
+    listed = {stage_of(name)} | {other for entry, other in _STAGE_BY_PATH.items() if entry.startswith(name)}
+    if stage in listed:
+        return True
+    if stage != "cluster" or listed == {"deep"}:
+        return False
+    is_marked_by_conftest = name.startswith("tests/cli/")
+    return path.is_dir() or is_marked_by_conftest or b"mark.cluster" in path.read_bytes()
 
 
 def quick_first(number: int, values: Iterable[Any], ids: Any = str) -> list[Any]:

@@ -108,7 +108,7 @@ class MountProcess:
         return status
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")  # not the session: idle processes would use CPU time during all later tests
 def store() -> Iterator[Client]:
     """A cluster in a separate process: a page fault on a mapped file would block all threads of this one."""
     skip_unless_mountable()
@@ -118,7 +118,7 @@ def store() -> Iterator[Client]:
         yield fs
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def mounts(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Path]]:
     folder = tmp_path_factory.mktemp("mounts")
     (url,) = store.options.endpoints
@@ -137,7 +137,7 @@ def place(store: Client, mounts: tuple[Path, Path]) -> SharedDirectory:
     return SharedDirectory(mounts[0] / name, mounts[1] / name, store, f"/{name}")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def late_mount(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     (url,) = store.options.endpoints
     mounted = MountProcess(tmp_path_factory.mktemp("late") / "mount", url, "-o", "writeback")

@@ -6,6 +6,7 @@ import base64
 import hashlib
 import io
 import os
+import random
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -22,7 +23,7 @@ from raftfs import LocalCluster, limits
 
 pytestmark = pytest.mark.cluster
 
-LARGE = b"".join(b"%08d" % number for number in range(1_200_000))  # two parts at most clients' default size
+LARGE = random.Random(1).randbytes(9_600_000)  # two parts at most clients' default size
 
 
 @pytest.fixture(scope="module")

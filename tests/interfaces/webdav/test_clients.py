@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import shutil
 import signal
@@ -21,7 +22,7 @@ from tests.support.host_resources import MIB, memory_bytes, skip_unsupported
 
 pytestmark = pytest.mark.cluster
 
-LARGE = b"".join(b"%08d" % number for number in range(1_200_000))
+LARGE = random.Random(1).randbytes(9_600_000)
 
 
 class DavServers(NamedTuple):

@@ -18,7 +18,7 @@ from tests.system.client_faults.rounds import check_seed
 from tests.system.client_faults.scenario import Scenario, Violation, all_scenarios
 
 SCENARIOS = all_scenarios()
-MAIN_SCENARIOS = ("backup", "get-tree", "put-tree", "sync-both", "unsaved-files")
+MAIN_SCENARIOS = ("backup", "sync-both")
 PLANTED_BUGS = {f"{name}-{bug.__name__}": (kind, bug) for name, kind in SCENARIOS.items() for bug in kind.planted_bugs}
 SEEDS_PER_BUG_MAX = 20
 

@@ -54,6 +54,7 @@ def serving(launcher: Launcher, command: str, stop: signal.Signals) -> Iterator[
     assert UNCLOSED_LISTENER.sub("", log.read_text()) == ""
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("name", WEB_SERVERS)
 def test_web_server(launcher: Launcher, name: str) -> None:
     stop = signal.SIGINT if name == "uvicorn" else signal.SIGTERM  # a graceful shutdown with a normal exit
@@ -77,6 +78,7 @@ def test_celery_prefork_pool(launcher: Launcher) -> None:
         assert state.read_text() == "SUCCESS"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
 def test_multiprocessing(launcher: Launcher, method: str) -> None:
     assert launcher.run(sys.executable, PROGRAMS / "processes.py", method) == "done\n"

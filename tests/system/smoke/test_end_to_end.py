@@ -3,6 +3,7 @@ full restart. The other tests with real processes run in ``make test-cluster``."
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable
 
 from raftfs import LocalCluster
@@ -13,7 +14,7 @@ __all__ = ["examples"]  # a fixture
 
 README = ROOT / "README.md"
 CLUSTER = ".raftfs-dev"
-LARGE = b"".join(b"%08d" % number for number in range(700_000))  # two chunks
+LARGE = random.Random(1).randbytes(5_600_000)  # two chunks
 
 
 def test_readme_tour_then_failover_and_restart(examples: Callable[..., ExampleRunner]) -> None:
