@@ -1,6 +1,6 @@
 """Records a node's data directory after a crash and after a shutdown, and two backups, for ``test_recorded_data.py``.
 The archive of 0.2.0 lacks what ``write_versions`` and ``create_credentials`` add, and its backups have no secrets.
-That of 0.3.0 lacks what ``create_policy_rules`` adds.
+That of 0.3.0 lacks what ``create_policy_rules`` adds, and that of 0.4.0 what ``write_expendable_bucket`` adds.
 
 usage: python -m tests.recorders.release_data
 """
@@ -30,6 +30,7 @@ from tests.system.upgrades.recorded_data import (
     CONTENTS,
     DENIED_USER,
     FORMAT_6_CONTENTS,
+    FORMAT_8_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -118,6 +119,14 @@ def create_policy_rules(fs: Client) -> None:
     fs.admin.users.set(DENIED_USER, secret=USER_SECRET, policies=["own-directory", "no-writes"])
 
 
+def write_expendable_bucket(fs: Client) -> None:
+    fs.admin.cluster.set_settings({"encrypted_storage": 1})
+    fs.mkdir("/expendable")
+    fs.buckets.set("expendable", expendable_history=True)
+    for path, data in FORMAT_8_CONTENTS.items():
+        fs.write(path, data)
+
+
 async def back_up(cluster: LocalCluster, folder: Path) -> None:
     identity = pyrage.x25519.Identity.generate()
     (folder / "identity").write_text(f"{identity}\n")
@@ -145,11 +154,13 @@ def main() -> None:
             write_versions(fs)
             create_credentials(cluster, fs)
             create_policy_rules(fs)
+            write_expendable_bucket(fs)
             token = fs.admin.tokens.create("reader", ["reader:/files"], s3=True)
             with raftfs.connect(cluster.url, token=fs.auth.login_with_jwt(issuer.jwt()).secret) as person:
                 person.write("/history/signed", CONTENTS["/history/signed"])
             facts = {"token": token, "tree": describe_tree(fs), "configuration": describe_configuration(fs)}
             facts["format_6"] = describe_format_6(fs)
+            facts["expendable_buckets"] = ["expendable"]
             for directory, end in (("killed", cluster.kill), ("stopped", cluster.stop)):
                 end("n1")
                 archive.add(cluster.data_dir("n1"), directory, filter=without_owner)

@@ -209,6 +209,13 @@ FORMAT_6 = msgspec.structs.replace(
 FORMAT_7 = msgspec.structs.replace(
     FORMAT_6, policies_have_wildcards=True, token_name=re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@!#$&+^~-]{0,62}")
 )
+FORMAT_8 = msgspec.structs.replace(
+    FORMAT_7,
+    settings={**FORMAT_7.settings, "encrypted_storage": SettingSpec(0, 0, 1)},
+    key_step_cost_rows=10,
+    key_components_max=513,
+    inline_bytes_max=65_535,
+)
 
 DELETIONS_BY_KIND_OF_RULE = {
     "/days": [0, 0, 0, 13, 0, 8],
@@ -231,7 +238,7 @@ four versions are due from the start, and each is deleted only once its retentio
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
     released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5, 6: FORMAT_6}
-    released[7] = FORMAT_7
+    released |= {7: FORMAT_7, 8: FORMAT_8}
     assert released.keys() >= released_formats().keys()
     assert {version: RULES[version] for version in released} == released
 
@@ -328,3 +335,10 @@ def test_recorded_format_7_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     for _ in replay(log_path(7), tmp_path / "state.db"):
         pass
     assert final_state_hash(tmp_path / "state.db") == "4b5b0b01fe5d0621518dd4d8b19294545c08c12cec1c9826c736a5376a03b74e"
+
+
+def test_recorded_format_8_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """Release 0.5.0 recorded this log with ``tests/recorders/format_8_log.py``."""
+    for _ in replay(log_path(8), tmp_path / "state.db"):
+        pass
+    assert final_state_hash(tmp_path / "state.db") == "2e5940c478bc8a2d6f65d8474b71852dbe783cfef6d63eca13a28e72379a7569"

@@ -37,6 +37,7 @@ CONTENTS = {
     "/locked/held": b"held",
 }
 FORMAT_6_CONTENTS = {"/versioned/file": b"version 3", "/versioned/public": b"public"}
+FORMAT_8_CONTENTS = {"/expendable/largest-inline": pattern("largest inline", 65_535)}
 USER_SECRET = "the secret of the user"
 ACCOUNT_SECRET = "the secret of the account"
 DENIED_USER = "_a+b"

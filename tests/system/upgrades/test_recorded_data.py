@@ -28,6 +28,7 @@ from tests.system.upgrades.recorded_data import (
     CONTENTS,
     DENIED_USER,
     FORMAT_6_CONTENTS,
+    FORMAT_8_CONTENTS,
     USER_SECRET,
     archive_path,
     describe_configuration,
@@ -81,12 +82,19 @@ def check_locks_apply(fs: Client) -> None:
 
 
 def expected_contents(facts: dict[str, Any]) -> dict[str, bytes]:
-    return CONTENTS | FORMAT_6_CONTENTS if "format_6" in facts else CONTENTS
+    contents = dict(CONTENTS)
+    if "format_6" in facts:
+        contents |= FORMAT_6_CONTENTS
+    if "expendable_buckets" in facts:
+        contents |= FORMAT_8_CONTENTS
+    return contents
 
 
 def check_contents(fs: Client, facts: dict[str, Any]) -> None:
     contents = expected_contents(facts)
     assert {path: fs.read(path) for path in contents} == contents
+    for bucket in facts.get("expendable_buckets", ()):
+        assert fs.buckets.show(bucket).expendable_history
 
 
 def check_versions_and_users(fs: Client, recorded: dict[str, Any], connect: Callable[..., Client]) -> None:
@@ -135,7 +143,7 @@ def run_moved_node(cluster: LocalCluster) -> Iterator[Callable[..., Client]]:
         cluster.down()
 
 
-@pytest.mark.parametrize("directory", ["killed", "stopped"])
+@pytest.mark.parametrize("directory", ["killed", pytest.param("stopped", marks=pytest.mark.deep)])
 def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Path, facts: dict[str, Any]) -> None:
     with Issuer() as issuer:
         cluster = LocalCluster(1, recorded / "cluster", providers=[issuer.provider()], cluster_id=CLUSTER_ID)
