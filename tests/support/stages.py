@@ -127,6 +127,7 @@ STAGES = {
         "system/upgrades/",
         # What every CI run keeps of the files below.
         "cli/process/test_systemd.py::test_node_reports_readiness_leadership_watchdog_pings_and_shutdown",
+        "copying/replication/test_advice.py::test_every_advice_has_a_scenario",
         "interfaces/mount/content/test_unsaved_recovery.py::test_copies_of_release_0_4_0",
         "interfaces/mount/content/test_unsaved_recovery.py::test_writes_truncation_and_holes_are_saved",
         "interfaces/mount/test_faults.py::test_synced_files_survive_a_crash_of_the_mount_and_the_cluster",

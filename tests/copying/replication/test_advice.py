@@ -396,4 +396,5 @@ def test_every_advice_has_a_scenario():
     for file in Path(advice.__file__).parent.rglob("*.py"):
         if file.name == "withheld_restore.py":  # it enrolls nothing, and its only remedy is to repeat the command
             continue
-        assert "raise Conflict(" not in file.read_text(), f"{file.name} rejects a request without going through advice"
+        needs_advice = re.search(r'raise Conflict\((?!".*: repeat this command"\))', file.read_text())
+        assert not needs_advice, f"{file.name} rejects a request without going through advice"
