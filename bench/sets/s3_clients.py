@@ -55,7 +55,7 @@ def measure(run: Run, *, secure: bool = False) -> None:
 
 
 class _Content:
-    """What both systems store in one round. All of it is new, so that nothing is deduplicated."""
+    """The data that both systems store in one round. All of it is new, so that nothing is deduplicated."""
 
     def __init__(self, run: Run, name: str) -> None:
         directory = run.subdirectory(name)

@@ -48,7 +48,7 @@ class Precondition(_Request):
 
 
 class ObjectConditionRequest(_Request):
-    """What S3's conditional headers require of a file. Its S3 ETag, without quotes, must be among ``etags`` and not
+    """S3's conditional headers, as applied to a file. Its S3 ETag, without quotes, must be among ``etags`` and not
     among ``other_etags``; ``*`` stands for any. Its modification time, in whole seconds since 1970, must be from
     ``modified_from_s`` to ``modified_until_s``. Requires data format 8.
     """

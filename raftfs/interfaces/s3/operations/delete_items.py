@@ -1,4 +1,4 @@
-"""What a request deletes, and with which outcome."""
+"""The items of a delete request, and their outcomes."""
 
 from __future__ import annotations
 

@@ -43,7 +43,9 @@ class ZipDownloadLimiter:
     @contextmanager
     def acquire(self, caller: Caller, entries: int) -> Iterator[ActiveZipDownload]:
         """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
-        owner = None if caller.is_trusted else "visitors of shares" if caller.share is not None else repr(caller.name)
+        owner = None
+        if not caller.is_trusted:
+            owner = repr(caller.name) if caller.share is None else "visitors of shares"
         task = asyncio.current_task()
         assert task is not None
         slot = ActiveZipDownload(owner, task, entries)

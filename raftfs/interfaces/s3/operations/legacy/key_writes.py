@@ -67,9 +67,15 @@ async def _put_once(
     with translate_write_errors(call.key):
         try:  # the parent directory usually exists
             return await call.store.write(
-                call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                if_match=condition.if_match, object_lock=call.requested_lock, public=call.writes_public,
-            )  # fmt: skip
+                call.path,
+                data,
+                content_type=content_type,
+                metadata=metadata,
+                if_absent=condition.if_absent,
+                if_match=condition.if_match,
+                object_lock=call.requested_lock,
+                public=call.writes_public,
+            )
         except errors.ObjectLockNotEnabled:
             await call.require_bucket()
             raise
@@ -78,9 +84,16 @@ async def _put_once(
                 raise await call.not_found_error() from None
     changes = Transaction()
     changes.write(
-        call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-        if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
-    )  # fmt: skip
+        call.path,
+        data,
+        content_type=content_type,
+        metadata=metadata,
+        if_absent=condition.if_absent,
+        if_match=condition.if_match,
+        parents=True,
+        object_lock=call.requested_lock,
+        public=call.writes_public,
+    )
     return (await _commit_if_bucket_exists(call, changes)).results[-1]
 
 
