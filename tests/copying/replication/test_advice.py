@@ -394,7 +394,8 @@ def test_every_advice_has_a_scenario():
     functions = {one for name, one in inspect.getmembers(advice, inspect.isfunction) if not name.startswith("_")}
     assert {one for one in functions if one.__module__ == advice.__name__} == SCENARIOS.keys()
     for file in Path(advice.__file__).parent.rglob("*.py"):
-        if file.name == "withheld_restore.py":  # it enrolls nothing, and its only remedy is to repeat the command
+        # These merge or restore files. They enroll no site, so their remedies are not commands of replication.
+        if file.name == "withheld_restore.py" or file.parent.name == "failback":
             continue
         needs_advice = re.search(r'raise Conflict\((?!".*: repeat this command"\))', file.read_text())
         assert not needs_advice, f"{file.name} rejects a request without going through advice"

@@ -17,7 +17,7 @@ from raftfs.server.state.commands import Erase
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.corruption import flip_bit_in_place
 from tests.support.ports import free_address
-from tests.support.three_services import FakeCluster, fake_cluster
+from tests.support.three_services import FakeCluster, fake_cluster, until
 
 ORPHAN = hash_chunk(b"orphan")
 
@@ -96,7 +96,9 @@ async def test_clean_restart_keeps_the_queue_and_compares_nothing(tmp_path: Path
         await node.service.collector.run_round()
         node.service.replicas.store.put(ORPHAN, b"orphan")
     async with Node(config) as node:
-        assert node.service.replicas.store.garbage.contents() == QueueContents([ORPHAN], [])
+        queue = node.service.replicas.store.garbage
+        assert queue.slots_to_compare() == []
+        await until(lambda: queue.contents().digests == [ORPHAN])  # it is not listed while the first round checks it
         assert not (tmp_path / QUEUE_FILE).exists(), "or it would still be trusted after a crash"
 
 
