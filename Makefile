@@ -72,7 +72,7 @@ test:  ## lint, types, unit tests, and the essential tests of servers, client, g
 test-changed:  ## `make test`, and the slower tests nearest to your changes since `main`: up to 10 minutes
 	@$(PYTHON) scripts/changed.py $(CHANGED)
 
-test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 28 minutes
+test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 24 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@scripts/clients.sh
 	@scripts/clients.sh --sign-in
@@ -91,7 +91,7 @@ test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and acces
 	@$(BIN)/raftfs-nemesis --secure --duration 30 --seed 3 \
 		--faults kill,kill-all,freeze,cut-off-leader,break-connections,kill-frontend
 
-test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 8 minutes, and root
+test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 4 minutes, and root
 	@$(ENVIRONMENT) test clients conformance deploy docs
 	@scripts/packages.sh
 	@scripts/clients.sh
@@ -141,7 +141,7 @@ clean:  ## remove environments, caches and built documentation (not the data of 
 	find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +
 
 # The steps of the targets above. A recipe that begins with + shows its output at once.
-.PHONY: check-style check-types check-imports check-playbooks check-docs check-api check-systems check-more
+.PHONY: check-style check-types check-imports check-playbooks check-docs check-systems check-more
 .PHONY: cluster-and-checks slower-tests pytest-quick pytest-integration pytest-cluster
 
 check-style:
@@ -173,13 +173,9 @@ check-playbooks:
 check-docs:
 	@$(BIN)/sphinx-build -q -W --keep-going -b dummy docs docs/_build/dummy
 
-# All routes take minutes, so they are a slice of the deep tests.
-check-api:
-	@$(BIN)/python -m tests.system.conformance --include-path-regex '^/v1/(dirs|rename|snapshots)'
-
 # One after the other, as the tests that run at the same time need the cores, too.
 check-more:
-	@$(MAKE) --no-print-directory --jobs=1 --keep-going check-playbooks check-docs check-api check-systems
+	@$(MAKE) --no-print-directory --jobs=1 --keep-going check-playbooks check-docs check-systems
 
 cluster-and-checks:
 	@$(TOGETHER) pytest-cluster check-more

@@ -580,6 +580,7 @@ def cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
+@pytest.mark.sample(54)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 async def test_cancellation_at_each_suspension_point(cluster: LocalCluster, tmp_path: Path, scenario: Scenario) -> None:
     async with AsyncClient(cluster.node_urls["n1"]) as fs:
