@@ -30,6 +30,7 @@ from tests.support.empty_state import create_state_if_missing
 
 GRACE_S = 100.0
 STALE = ReadOptions(consistency="stale")
+PUTS = ("chunk.put", "chunk.add")
 LINEAR = ReadOptions()
 
 
@@ -196,3 +197,16 @@ async def until(condition: Callable[[], bool]) -> None:
 def only(values: Iterable[bytes]) -> bytes:
     (value,) = values
     return value
+
+
+def block_puts(three: FakeCluster, *peers: str) -> None:
+    """Make these peers hang on requests to store chunks."""
+    for peer in peers:
+        for kind in PUTS:
+            three.network.block(peer, kind)
+
+
+def unblock_puts(three: FakeCluster, *peers: str) -> None:
+    for peer in peers:
+        for kind in PUTS:
+            three.network.unblock(peer, kind)

@@ -26,6 +26,7 @@ from raftfs.server.state.commands import (
     Forget,
     Remove,
     Rename,
+    SetPlacement,
     SetSettings,
     SnapshotCreate,
     SnapshotDelete,
@@ -34,7 +35,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.tables.patches import find_patched
 from tests.support.byte_search import files_containing
-from tests.support.three_services import GRACE_S, FakeCluster, fake_cluster, pieces, until
+from tests.support.three_services import GRACE_S, FakeCluster, block_puts, fake_cluster, pieces, unblock_puts, until
 
 SECRET = secrets.token_hex(16).encode()
 LARGE = 100_000  # too large to be stored inline
@@ -379,3 +380,27 @@ async def test_erasure_repeats_no_scan_without_a_change_that_needs_it(three: Fak
     await erase_unrelated_version(three)
     assert [query for query in queries if "erasure_queue" in query]
     assert not [query for query in queries if "piece.length < chunk.length" in query]
+
+
+async def test_chunk_is_replaced_only_when_the_new_one_has_all_replicas(three: FakeCluster) -> None:
+    def has_uploaded_chunk() -> bool:
+        uploads = (three.leader.reader.run_query(load_upload, number) for number in range(1, 20))
+        return any(upload.offset for upload in filter(None, uploads))
+
+    await three.leader.proposer.propose(SetPlacement(0, 3, [three.names] * 256, []))
+    wrong = await compacted_append(three)
+    file = three.leader.reader.stat("/f")
+    await until(lambda: three.leader.reader.find_compactable_inline_bytes(file.inode, file.size - LARGE) is None)
+    await forget(three, *wrong)
+    three.leader.replicas.pusher.health.silence_timeout_s = 600
+    block_puts(three, "n3")
+    erasing = asyncio.create_task(run_erasure_rounds(three))
+    try:
+        await until(lambda: has_uploaded_chunk() or erasing.done())
+        for _ in range(3):  # a replacement that did not wait would be applied before these
+            await three.commit("/other", b"")
+        assert has_uploaded_chunk()
+    finally:
+        unblock_puts(three, "n3")
+        await erasing
+    assert not has_uploaded_chunk()

@@ -29,7 +29,17 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Stat,
 )
-from tests.support.three_services import LINEAR, STALE, FakeCluster, fake_cluster, pieces, until
+from tests.support.three_services import (
+    LINEAR,
+    PUTS,
+    STALE,
+    FakeCluster,
+    block_puts,
+    fake_cluster,
+    pieces,
+    unblock_puts,
+    until,
+)
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 12_345)
 
@@ -96,22 +106,6 @@ async def test_write_without_a_quorum_is_rejected_and_leaves_nothing_visible(tmp
         three.network.down.clear()
         with pytest.raises(errors.NotFound):
             await three.services["n1"].files.stat("/f", LINEAR)
-
-
-PUTS = ("chunk.put", "chunk.add")
-
-
-def block_puts(three: FakeCluster, *peers: str) -> None:
-    """Make these peers hang on requests to store chunks."""
-    for peer in peers:
-        for kind in PUTS:
-            three.network.block(peer, kind)
-
-
-def unblock_puts(three: FakeCluster, *peers: str) -> None:
-    for peer in peers:
-        for kind in PUTS:
-            three.network.unblock(peer, kind)
 
 
 async def test_chunks_without_a_majority_are_not_proposed(tmp_path: Path) -> None:

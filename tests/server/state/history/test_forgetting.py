@@ -35,6 +35,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.version_tables.forgotten import has_forgotten_entries
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.history.pruning import DAY_MS, prune_all
 from tests.server.state.versioning.support import versioned_bucket
@@ -325,3 +326,21 @@ def test_version_that_is_forgotten_at_its_old_path_stays_in_the_history_of_the_n
     assert forget(driver, "/f", first) is Code.OK
     prune_all(driver, READ_MS)
     assert driver.read("/g", moved) == b"1"
+
+
+def test_revision_of_another_file_hides_nothing(driver: Driver) -> None:
+    write_versions(driver)
+    assert forget(driver, "/f", driver.put("/other").revision) is Code.OK
+    assert not driver.reader.run_query(has_forgotten_entries, "/f")
+
+
+@pytest.mark.parametrize("count", [0, 1001])
+def test_number_of_revisions_is_bounded(driver: Driver, count: int) -> None:
+    write_versions(driver)
+    driver.assert_rejected(Forget("/f", [*range(1, count + 1)]), Code.INVALID)
+
+
+def test_reinstated_version_keeps_its_position_in_the_history(driver: Driver) -> None:
+    first, second, third = write_versions(driver)
+    forget(driver, "/f", third)
+    assert [one.since for one in driver.reader.history("/f", limit=10).entries] == [second, first]

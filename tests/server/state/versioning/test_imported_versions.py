@@ -32,6 +32,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.object_lock_records import Retention
 from raftfs.server.state.queries.version_export import VersionExportRequest
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket
@@ -210,3 +211,19 @@ def test_position_stays_with_its_new_owner_when_the_moved_version_expires(driver
     exported = driver.reader.export_versions(VersionExportRequest("/b")).versions
     assert [one.file.stat.version_id for one in exported if one.position == moved.revision] == ["new"]
     assert read_version(driver, KEY, moved.stat.version_id) is None
+
+
+def test_expired_version_leaves_no_row_of_its_ended_lock(driver, imported):
+    def count_locked_rows(db):
+        return db.execute("SELECT count(*) FROM locked_version").fetchone()[0]
+
+    must(driver, ConfigureObjectLock("/b"))
+    lock = ObjectLock(Retention("compliance", driver.now_ms + 1000))
+    must(driver, with_id("locked", CommitFile(KEY, 1, b"l", lock=lock, imported=Imported(1, 2, 12, ended_ms=3))))
+    must(driver, SetLifecycle("/b", [LifecycleRule("r", noncurrent_s=1)]))
+    assert driver.reader.run_query(count_locked_rows) == 1
+    driver.now_ms += 10_000
+    must(driver, Expire("/b", driver.reader.run_query(lifecycle_version, "/b"), [], [KEY]))
+    assert export(driver) == ["current"]
+    assert driver.reader.run_query(count_locked_rows) == 0
+    check_tables(driver.reader)
