@@ -26,7 +26,7 @@ _WRITE_SUCCESS: Final = frozenset({200, 201})
 _TARGET_WITH_PATH: Final = re.compile(r"/v1/(?:files|dirs|history|history-policies|lifecycle|object-lock|quotas)(/.*)")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # never modified, but a frozen one takes several times as long to create
 class Request:
     """A client request. ``target`` is the encoded path, relative to the endpoint.
 
@@ -58,13 +58,11 @@ class Request:
     write: FramedWrite | None = None
     is_probe: bool = False
     route: Route = field(init=False, repr=False, compare=False)
+    delivery: Delivery = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "route", route_of(self.target))
-
-    @property
-    def delivery(self) -> Delivery:
-        return self.route.delivery_of(self.method)
+        self.route = route_of(self.target)
+        self.delivery = self.route.delivery_of(self.method)
 
     @property
     def filenames(self) -> tuple[str | None, str | None]:

@@ -73,9 +73,8 @@ class SessionKeeper:
         """Make an attempt with the session's token. If that is rejected, try once more with a new one."""
         if not _uses_session(request):
             return await attempt(Credentials())
-        loop = asyncio.get_running_loop()
         if self.is_due:
-            await _sign_in_for(request, self.refresh(fetch, deadline.left_s(loop.time())))
+            await _sign_in_for(request, self.refresh(fetch, deadline.left_s(asyncio.get_running_loop().time())))
         token = self.token
         was_sent = request.pending is not None and not request.pending.is_claimed  # maybe with an older token
         try:
@@ -83,7 +82,7 @@ class SessionKeeper:
         except AttemptFailure as failure:
             if not isinstance(failure.error, Unauthorized):
                 raise
-            replacing = self.replace(token, fetch, deadline.left_s(loop.time()))
+            replacing = self.replace(token, fetch, deadline.left_s(asyncio.get_running_loop().time()))
             if await _sign_in_for(request, replacing) or was_sent:
                 if request.body is not None and not request.body.can_replay:
                     raise

@@ -330,14 +330,15 @@ class Transport:
         sent = dict(headers) if write is None else without_framed_headers(headers)
         # Without the key, the node finds most headers in its cache. A frontend would replace the key of a frame.
         key = sent.pop("Idempotency-Key", "") if direct and connection is not None and connection.supports_raw else ""
+        now_s = asyncio.get_running_loop().time()
         if not request.is_transfer or request.timeout_s is not None:
-            sent["Raftfs-Timeout"] = self._timeout_header_value(deadline, mutation=request.mutation)
+            sent["Raftfs-Timeout"] = self._timeout_header_value(request, deadline, now_s)
         idle_s = self._idle_timeout_s(request, deadline, direct=direct)
-        timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
+        timeout = ResponseDeadline(min(now_s + idle_s, deadline.end_s), deadline.end_s)
         try:
             with (
                 self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend, direct=direct),
-                self._abandon_if_stalled(request, endpoint, idle_s, deadline, timeout.expire),
+                self._abandon_if_stalled(request, endpoint, idle_s, deadline.left_s(now_s), timeout.expire),
             ):
                 if pending is not None:
                     response = await pending.wait(timeout)
@@ -383,8 +384,10 @@ class Transport:
         if is_queued and request.is_renewal and endpoint != self.channel.failover.url:
             limiter.release()  # the renewals of many leases have no time to find that out one after another
             raise AttemptFailure(Unavailable(f"earlier requests to {endpoint} have failed"), NOT_SENT)
+        now_s = asyncio.get_running_loop().time()
+        left_s = deadline.left_s(now_s)
         if not request.is_transfer or request.timeout_s is not None:
-            headers = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
+            headers = {**headers, "Raftfs-Timeout": self._timeout_header_value(request, deadline, now_s)}
         try:
             async with watchdog:
                 try:
@@ -393,7 +396,7 @@ class Transport:
                         self._extend_timeout_while_alive(
                             request, endpoint, idle_s, deadline, watchdog.extend, watchdog, direct=direct
                         ),
-                        self._abandon_if_stalled(request, endpoint, idle_s, deadline, watchdog.expire, watchdog),
+                        self._abandon_if_stalled(request, endpoint, idle_s, left_s, watchdog.expire, watchdog),
                     ):
                         response = await self.channel.send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
@@ -468,10 +471,11 @@ class Transport:
             if owner is credentials:
                 return headers, encoded
         request = Request("", "", mutation=mutation)
-        deadline = self._start_deadline(request, asyncio.get_running_loop().time())
+        now_s = asyncio.get_running_loop().time()
+        deadline = self._start_deadline(request, now_s)
         headers = {**self._build_headers(request), **credentials.headers_for(url)}
         headers.pop("Idempotency-Key", None)
-        headers["Raftfs-Timeout"] = self._timeout_header_value(deadline, mutation=mutation)
+        headers["Raftfs-Timeout"] = self._timeout_header_value(request, deadline, now_s)
         encoded = encode_headers([*headers.items()])
         self._frame_headers[mutation] = credentials, headers, encoded
         return headers, encoded
@@ -522,12 +526,11 @@ class Transport:
         request: Request,
         endpoint: str,
         idle_s: float,
-        deadline: CallDeadline,
+        left_s: float,
         abandon: Callable[[], None],
         watchdog: IdleWatchdog | None = None,
     ) -> contextlib.AbstractContextManager[None]:
         """Return a ``StallWatch`` if the attempt's timeout would leave too little time for another server."""
-        left_s = deadline.left_s(asyncio.get_running_loop().time())
         servers = self.channel.failover.members.urls
         if idle_s < left_s / 2 or servers == (endpoint,):
             return _NO_WATCH
@@ -552,7 +555,7 @@ class Transport:
                 moved_s=lambda: 0.0 if watchdog is None else watchdog.last_progress_s,
             )  # fmt: skip
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
-            return contextlib.nullcontext()
+            return _NO_WATCH
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
         reads_file = request.route is ROUTES["files"]
         on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
@@ -606,11 +609,11 @@ class Transport:
         if request.body is not None:
             request.body.on_progress(offset)
 
-    def _timeout_header_value(self, deadline: CallDeadline, *, mutation: bool) -> str:
+    def _timeout_header_value(self, request: Request, deadline: CallDeadline, now_s: float) -> str:
         """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
         A single attempt of a read may use all of the call's remaining time."""
-        max_s = self._attempt_limit_s(deadline) if mutation else limits.REQUEST_DEADLINE_S_MAX
-        left_s = min(deadline.left_s(asyncio.get_running_loop().time()), max_s)
+        max_s = self._attempt_limit_s(deadline) if request.mutation else limits.REQUEST_DEADLINE_S_MAX
+        left_s = min(deadline.left_s(now_s), max_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
 
