@@ -15,6 +15,9 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
 from raftfs.server.state.commands import SwitchFormat
+from tests.copying.replication.clusters import ClusterFactory
+from tests.copying.replication.site_contents import read_histories
+from tests.copying.replication.standby_checker import catch_up, changes_since, read_tree
 from tests.interfaces.s3.conftest import Endpoint
 from tests.interfaces.s3.operations.versioned_buckets import set_versioning
 from tests.support.s3_errors import error_code
@@ -96,3 +99,34 @@ async def test_running_gateway_follows_the_switch_of_the_format(tmp_path: Path) 
             await asyncio.to_thread(use_keys, s3)  # begins with the old steps
             assert keys.gateway_store.data_format == 8
             await asyncio.to_thread(use_keys, s3)
+
+
+@pytest.mark.parametrize("settings", [{}, {"versioning": "Enabled"}], ids=["unversioned", "versioned"])
+async def test_watches_standbys_backups_and_undo_see_a_bulk_delete(tmp_path: Path, settings: dict[str, Any]) -> None:
+    async with ClusterFactory(tmp_path) as clusters:
+        site = await clusters.new("site", auth=True)
+        standby = await clusters.new("standby", auth=True)
+        await site.buckets.create("bucket", **settings)
+        secret = await site.admin.tokens.create("app", ["writer:/"], s3=True)
+        keys = AccessKeyCache(Options(site.options.endpoints, token=site.options.token))
+        async with S3Server(S3Config("127.0.0.1:0"), keys) as server:
+            s3 = Endpoint(server.url, site, "app", secret).client()
+            for key, size in (("a/b/large", 100_000), ("c/small", 1), ("c/kept", 1)):
+                await asyncio.to_thread(s3.put_object, Bucket="bucket", Key=key, Body=bytes(size))
+            await catch_up((site, standby))
+            before = await read_tree(site)
+            since = await site.revision()
+            await asyncio.to_thread(delete_all, s3, "bucket", "a/b/large", "c/small")
+
+        after = await read_tree(site)
+        removed = {"/bucket/a", "/bucket/a/b", "/bucket/a/b/large", "/bucket/c/small"}
+        assert before.keys() - after.keys() == removed
+        assert set(await changes_since(site, since)) == {("removed", path) for path in removed}
+        await catch_up((site, standby))
+        for other in (standby, await clusters.restored(site, "restored")):
+            assert (await read_tree(other)).keys() == after.keys()
+            if settings:
+                assert await read_histories(other) == await read_histories(site)
+
+        await site.history.undo("app", since=since)
+        assert await read_tree(site) == before
