@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
+from pathlib import Path
 
 import pytest
 
 from raftfs import AsyncClient, PublicAccessBlock, errors, limits
 from raftfs.copying.replication import fail_back, preview_failback, promote, restore_withheld, switch_over
+from raftfs_cli.main import run
 from tests.copying.replication.access_changes import grant_access, revoke_access, unmerged
 from tests.copying.replication.site_contents import read_files, read_histories
 from tests.copying.replication.standby_checker import catch_up, read_tree
@@ -35,6 +39,13 @@ async def diverge(a: AsyncClient, b: AsyncClient, **settings) -> None:
         await a.write(f"{top}/changed", b"late")
         await a.write(f"{top}/new", b"late")
         await a.remove(f"{top}/gone", recursive=True)
+
+
+async def assert_advice_downloads_the_changes(error: Exception, old: AsyncClient, directory: Path) -> None:
+    (command,) = re.findall(r"`raftfs ([^`]+)`", str(error))
+    arguments = [*command.split(), "--endpoint", old.options.endpoints[0], "/bucket/new", str(directory)]
+    assert await asyncio.to_thread(run, arguments) == 0
+    assert (directory / "new").read_bytes() == b"late"
 
 
 def public_policy(pattern: str) -> str:
@@ -192,7 +203,7 @@ async def test_a_bucket_is_protected_without_a_common_revision_and_if_only_a_par
     assert (await read_files(b)).keys() == {"/bucket/part/f", "/bucket/part/g"}
 
 
-async def test_unmerged_versions_and_permanent_deletions_stay_without_effect_after_a_switchover(sites):
+async def test_unmerged_versions_and_permanent_deletions_stay_without_effect_after_a_switchover(sites, tmp_path):
     a, b = sites
     await a.buckets.create("table", versioning="Enabled")
     await a.write("/table/reverted", b"first")
@@ -209,8 +220,9 @@ async def test_unmerged_versions_and_permanent_deletions_stay_without_effect_aft
     await finish_failback(a, b)
     await restore_withheld(a, "/")
     assert await read_files(a) == await read_files(b) == files
-    with pytest.raises(errors.Conflict, match="raftfs get --revision returned-at-r"):
+    with pytest.raises(errors.Conflict, match="raftfs get --revision returned-at-r") as raised:
         await fail_back(a, b, merge=["/bucket"])
+    await assert_advice_downloads_the_changes(raised.value, a, tmp_path)
 
 
 async def test_a_switchover_leaves_nothing_unmerged(sites):
@@ -225,7 +237,7 @@ async def test_a_switchover_leaves_nothing_unmerged(sites):
     assert not await b.snapshots.list()
 
 
-async def test_changes_are_neither_dropped_nor_merged_without_their_snapshots(sites):
+async def test_changes_are_neither_dropped_nor_merged_without_their_snapshots(sites, tmp_path):
     a, b = sites
     await diverge(a, b)
     name = f"returned-at-r{await a.revision()}"
@@ -240,8 +252,10 @@ async def test_changes_are_neither_dropped_nor_merged_without_their_snapshots(si
     for site in (b, a):
         (snapshot,) = await site.snapshots.list()
         await site.snapshots.delete(snapshot.name)
-        with pytest.raises(errors.Conflict, match=f"{snapshot.name}.* was deleted"):
+        with pytest.raises(errors.Conflict, match=f"{snapshot.name}.* was deleted") as raised:
             await fail_back(b, a, merge=["/bucket"])
+        if site is b:
+            await assert_advice_downloads_the_changes(raised.value, a, tmp_path)
 
 
 async def test_a_directory_that_a_file_has_replaced_keeps_its_quota(sites):
