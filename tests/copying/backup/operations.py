@@ -43,7 +43,7 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
     path = any_path()
     match rng.choice(["write"] * 5 + ["remove", "remove", "rename", "copy", "tag", "forget", "snapshot", "toggle"]):
         case "write":
-            await fs.write(path, rng.randbytes(rng.choice([0, 10, 40_000])), parents=True)
+            await fs.write(path, rng.randbytes(rng.choice([0, 10, 70_000])), parents=True)
         case "remove":
             await fs.remove(path, recursive=True)
         case "rename":

@@ -243,14 +243,14 @@ async def test_prune_keeps_the_data_of_a_segment_that_is_also_a_file(client: Asy
 
 
 async def test_deleted_object_is_noticed_and_fetched_again(client: AsyncClient, backups: Backups) -> None:
-    await client.write("/old", random.Random(1).randbytes(50_000))
+    await client.write("/old", random.Random(1).randbytes(70_000))
     await client.snapshots.create("monday")
     await client.remove("/old")
-    await client.write("/file", random.Random(2).randbytes(50_000))
+    await client.write("/file", random.Random(2).randbytes(70_000))
     await backup.create(client, backups.path)
     await backups.compare()
     for path in backups.path.glob("objects/*/*"):
-        if path.stat().st_size == 50_000:
+        if path.stat().st_size == 70_000:
             path.unlink()
     backup.prune(backups.path, backup.Policy(last=1))
     created = await backup.create(client, backups.path)
@@ -273,7 +273,7 @@ async def test_backup_in_format_1_provides_the_data_for_the_next_one(tmp_path: P
     async with InProcessCluster(tmp_path / "old", nodes=1, version=5) as cluster, AsyncClient(cluster.urls[0]) as fs:
         backups = Backups(fs, tmp_path / "b")
         await fs.write("/small", b"small")
-        await fs.write("/large", bytes(50_000))
+        await fs.write("/large", bytes(70_000))
         await backup.create(fs, backups.path)
         await cluster.nodes["n1"].service.proposer.propose(SwitchFormat(5, 6))
         await fs.rename("/small", "/moved")

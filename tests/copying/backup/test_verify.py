@@ -46,7 +46,7 @@ async def whole(tmp_path: Path, client: AsyncClient) -> Path:
     """A directory that contains a backup directory with two backups, and a tar file with one."""
     await write_sample_tree(client)
     await backup.create(client, tmp_path / "made" / "dir")
-    await client.write("/more", b"x" * 40_000)
+    await client.write("/more", b"x" * 70_000)
     await backup.create(client, tmp_path / "made" / "dir")
     await backup.create_tar_file(client, tmp_path / "made" / "one.tar")
     return tmp_path / "made"

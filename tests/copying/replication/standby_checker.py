@@ -22,7 +22,7 @@ EXPECTED_ERRORS = (
 def add_random_operation(txn: Transaction, rng: random.Random) -> None:
     path, other = ("/" + "/".join(rng.choices("ab", k=rng.randint(1, 3))) for _ in range(2))
     metadata = {rng.choice("xy"): str(rng.randrange(9))}
-    data = rng.randbytes(rng.choice([0, 9, 9, 40_000]))
+    data = rng.randbytes(rng.choice([0, 9, 9, 70_000]))
     rng.choice([
         *[lambda: txn.write(path, data, metadata=metadata, parents=True)] * 3,
         lambda: txn.append(path, b"more", parents=True),

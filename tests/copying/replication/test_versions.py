@@ -38,7 +38,7 @@ async def test_a_promoted_standby_has_the_version_ids_of_the_source(sites):
     await source.set_metadata("/docs/copy", {"a": "b"})
     await source.copy("/docs/dir", "/docs/tree")
     await source.rename("/docs/dir/initial", "/docs/moved")
-    await source.write("/docs/large", bytes(limits.INLINE_BYTES_MAX + 1))
+    await source.write("/docs/large", bytes(limits.INLINE_FILE_BYTES_MAX + 1))
     await source.remove("/docs/plan")
     await source.trash.restore("/docs/plan")
     await source.remove("/docs/before")

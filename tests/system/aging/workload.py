@@ -102,7 +102,7 @@ class Workload:
         with fs.transaction() as transaction:
             for number, size in enumerate(_FILE_SIZES):
                 transaction.write(f"{directory}/data/{number}", self._random.randbytes(size), parents=True)
-            transaction.write(f"/logs/{day}.log", self._random.randbytes(40_000))
+            transaction.write(f"/logs/{day}.log", self._random.randbytes(70_000))
         fs.admin.quotas.set(directory, files_max=100)
         fs.admin.lifecycle.set(directory, [LifecycleRule(id="expire", prefix="data/0", expire_s=HOUR_S)])
         fs.snapshots.create(f"day-{day}", expires_s=RETENTION_S)
@@ -173,7 +173,7 @@ class Workload:
     def abandon_upload(self, day: int) -> None:
         upload = {"Bucket": "versioned", "Key": f"unfinished-{day}"}
         upload_id = self._s3.create_multipart_upload(**upload)["UploadId"]
-        self._s3.upload_part(**upload, UploadId=upload_id, PartNumber=1, Body=self._random.randbytes(40_000))
+        self._s3.upload_part(**upload, UploadId=upload_id, PartNumber=1, Body=self._random.randbytes(70_000))
 
     def skip_revisions(self, day: int) -> None:
         """The events of the newest revisions are kept at any age. Use up as many as a busy cluster does, or no event

@@ -71,8 +71,8 @@ async def test_replication_uses_multipart_and_server_side_copies_and_repairs_dif
 async def test_unusual_names_log_rotation_and_type_changes_are_replicated(source, target):
     names = ["a b+c%20", "ü?#&=;", "'\"<>", " space ", "dot.", "~*:|", "😀"]
     for number, name in enumerate(names):
-        await source.write(f"/{name}/{name}", bytes([number]) * 40_000, parents=True, metadata={"n": str(number)})
-        await source.write(f"/log.{number}", bytes([number]) * 40_000)
+        await source.write(f"/{name}/{name}", bytes([number]) * 70_000, parents=True, metadata={"n": str(number)})
+        await source.write(f"/log.{number}", bytes([number]) * 70_000)
     await source.mkdir("/empty")
     await source.write("/file", b"")
     await replicate(source, target)
