@@ -91,7 +91,7 @@ test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and acces
 	@$(BIN)/raftfs-nemesis --secure --duration 30 --seed 3 \
 		--faults kill,kill-all,freeze,cut-off-leader,break-connections,kill-frontend
 
-test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 4 minutes, and root
+test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 5 minutes, and root
 	@$(ENVIRONMENT) test clients conformance deploy docs
 	@scripts/packages.sh
 	@scripts/clients.sh

@@ -27,30 +27,27 @@ class Group:
 
     paths: tuple[str, ...]
     slices: int
-    """Raise this when the slices of the group take more than about five minutes on two cores."""
-    workers: int = 0
-    """Without workers, the cases run one by one, as they must if they look for leftovers on the whole machine."""
+    """Raise this when the slices of the group exceed the time that docs/design/testing.md allows them."""
 
 
 GROUPS = (  # a case belongs to the first group that has its path
-    Group(("tests/system/powercut",), slices=6),
-    Group(("tests/system/nemesis",), slices=5),
-    Group(("tests/copying/replication/test_nemesis.py",), slices=1),
-    Group(("tests/system/interfaces",), slices=3),
-    Group(("tests/deploy",), slices=3),
+    Group(("tests/system/powercut",), slices=7),
+    Group(("tests/system/nemesis",), slices=13),
+    Group(("tests/copying/replication/test_nemesis.py",), slices=2),
+    Group(("tests/system/interfaces",), slices=4),
+    Group(("tests/deploy",), slices=7),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended
-    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=6, workers=2),
-    Group(("tests",), slices=54, workers=3),
+    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=8),
+    Group(("tests",), slices=65),
 )
 
 PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
-    (
-        "raftfs-nemesis --nodes 3 --duration 180 --seed 1",
-        "raftfs-nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
-    ),
-    ("python -m tests.system.conformance", "sphinx-build -q -W --keep-going -b html docs docs/_build/html"),
-    ("python -m tests.deploy --only deploy --seed 1",),
-    ("python -m tests.deploy --only full --seed 1",),
+    "raftfs-nemesis --nodes 3 --duration 180 --seed 1",
+    "raftfs-nemesis --nodes 5 --duration 60 --seed 2",  # an even seed forces state snapshots
+    "python -m tests.system.conformance",
+    "sphinx-build -q -W --keep-going -b html docs docs/_build/html",
+    "python -m tests.deploy --only deploy --seed 1",
+    "python -m tests.deploy --only full --seed 1",
 )
 
 EXCLUDED = {
@@ -91,15 +88,17 @@ def slice_of_commit(position: int) -> int:
     return position % len(SLICES)
 
 
-def commands_of(number: int) -> list[list[str]]:
-    """Return the commands of a slice. Their programs are those of the virtual environment."""
+def command_of(number: int) -> list[str]:
+    """Return the command of a slice. Its program is one of the virtual environment."""
     if number >= len(SHARES):
-        return [command.split() for command in PROGRAMS[number - len(SHARES)]]
-    group = SHARES[number].group
-    command = ["python", "-m", "pytest", "-p", "tests.rotation", f"--slice={number}", *COLLECT_DEEP, "--durations=5"]
-    if group.workers:
-        command += [f"--numprocesses={group.workers}", "--dist=worksteal"]
-    return [[*command, *group.paths]]
+        return PROGRAMS[number - len(SHARES)].split()
+    options = ["-p", "tests.rotation", f"--slice={number}", *COLLECT_DEEP, "--durations=5"]
+    return ["python", "-m", "pytest", *options, *SHARES[number].group.paths]
+
+
+def machine_of(number: int) -> str:
+    """A nemesis also checks that the cluster stays available, so no other tests may run at the same time."""
+    return "idle" if any("nemesis" in word for word in command_of(number)) else "busy"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -121,23 +120,32 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.rotation", description="Run one slice of the deep tests.")
     parser.add_argument("slice", nargs="?", type=int, choices=SLICES, metavar="SLICE", help="default: that of HEAD")
     parser.add_argument("--list", action="store_true", help="print the commands of all slices, and run nothing")
+    parser.add_argument("--machine", choices=("busy", "idle"), help="run the slice only if it is for such a machine")
     arguments = parser.parse_args()
     if arguments.list:
         for number in SLICES:
-            print(f"{number:2}", " && ".join(map(shlex.join, commands_of(number))))
+            print(f"{number:3}", shlex.join(command_of(number)))
         return 0
     number = arguments.slice
     if number is None:
         if _git("rev-parse", "--is-shallow-repository") == "true":
             parser.error("a shallow clone lacks the position of its commit: run git fetch --unshallow, or name a slice")
         number = slice_of_commit(int(_git("rev-list", "--count", "HEAD")))
+    if arguments.machine not in (None, machine_of(number)):
+        print(f"slice {number} does not run in this step, but while the machine is {machine_of(number)}")
+        return 0
+    return _run_slice(number)
+
+
+def _run_slice(number: int) -> int:
     environment = os.environ | {"RAFTFS_TEST_SEED": "1", "RAFTFS_TEST_ALL": "1"}
-    for program, *options in commands_of(number):
-        print(f"slice {number}: {shlex.join([program, *options])}", flush=True)
-        path = os.path.join(os.path.dirname(sys.executable), program)
-        if subprocess.run([path, *options], cwd=ROOT, env=environment, check=False).returncode != 0:
-            print(f"slice {number} FAILED. To repeat it on any commit: make test-slice SLICE={number}")
-            return 1
+    environment.pop("MAKEFLAGS", None)  # some tests run make
+    program, *options = command_of(number)
+    print(f"slice {number}: {shlex.join([program, *options])}", flush=True)
+    path = os.path.join(os.path.dirname(sys.executable), program)
+    if subprocess.run([path, *options], cwd=ROOT, env=environment, check=False).returncode != 0:
+        print(f"slice {number} FAILED. To repeat it on any commit: make test-slice SLICE={number}")
+        return 1
     print(f"slice {number} passed")
     return 0
 

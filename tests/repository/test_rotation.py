@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.repository.collection import collect
-from tests.rotation import COLLECT_DEEP, EXCLUDED, SHARES, SLICES, commands_of, slice_of_commit
+from tests.rotation import COLLECT_DEEP, EXCLUDED, SHARES, SLICES, command_of, slice_of_commit
 
 
 @pytest.mark.cluster  # imports all tests
@@ -18,7 +18,7 @@ def test_every_deep_case_is_in_exactly_one_slice_unless_it_is_excluded() -> None
     assert [len(cases) for cases in excluded] == [1] * len(EXCLUDED)
     assert sorted(case for cases in slices + excluded for case in cases) == sorted(deep)
 
-    _, *arguments = commands_of(1)[0]
+    _, *arguments = command_of(1)
     assert sorted(collect(*arguments)) == slices[1]
 
 
