@@ -1,7 +1,7 @@
 """Simulated mounts that compete for a lock on one file, using the mount's real delegation code.
 
 Each locks, reads, writes and unlocks the file. No other client changes it, so the write must find the file as it was
-read, unless the lease has expired, in which case the write must be rejected.
+read, unless the lease has ended, in which case the write must be rejected.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from raftfs.server.state.commands import (
     Delegate,
     DelegatedLock,
     LeaseAcquire,
+    LeaseRelease,
     Result,
     ReturnDelegation,
     SetFileLock,
@@ -39,6 +40,7 @@ from raftfs.server.state.commands import (
 _PATH: Final = "/locked"
 _TARGET: Final = FileLockTarget(_PATH)
 _LEASE_MS: Final = 2000
+_LEASE_LOSS_PROBABILITY: Final = 0.1  # faults alone rarely delay a write beyond its lease and another mount's write
 
 
 class _NonExpiringLease(HeldLease):
@@ -79,6 +81,9 @@ class LockingClient(SimClient):
         read = self._build_read_call(_PATH, "linearizable")
         _, _, stat = await self._call_with_retry(read, mutation=False, timeout_s=None)
         await asyncio.sleep(self._rng.random() * 0.15)
+        if self._rng.random() < _LEASE_LOSS_PROBABILITY:
+            await self._propose(LeaseRelease(lease.name, lease.token))  # as an operator may, without telling the mount
+            await asyncio.sleep(0.5)
         value, times = self._next_unique_value(), "perhaps"
         known = None if stat is None else stat.revision
         command = CommitFile(_PATH, len(value), value.encode(), if_match=known, if_absent=stat is None)
