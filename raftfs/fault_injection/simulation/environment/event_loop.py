@@ -117,7 +117,7 @@ class SimProcess:
         try:
             with warnings.catch_warnings():
                 warnings.simplefilter("ignore", RuntimeWarning)  # their cleanup code may try to start new tasks
-                self._close_tasks()
+                self.context.copy().run(self._close_tasks)  # such tasks then belong to this process, and never run
         finally:
             self.loop.is_closing_coroutines = False
 
