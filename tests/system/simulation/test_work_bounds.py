@@ -46,7 +46,7 @@ def test_planted_scan_is_found(small: dict[str, Cost], tmp_path: Path) -> None:
         override(machine._tree._uploads, _rows_per_command=lambda: 2**62)
 
     large = measure_costs(tmp_path / "state.db", 2 * SMALL_SIZE, expire_all_uploads_at_once)
-    assert find_unbounded(small, large).keys() == {"UploadAbort", "UploadExpire"}
+    assert find_unbounded(small, large).keys() == {"CompleteMultipart", "UploadAbort", "UploadExpire"}
 
 
 def queries_on_event_loop(path: Path) -> Iterator[str]:
