@@ -12,7 +12,11 @@ TIMEOUT_S = 15.0
 
 @schemathesis.hook
 def before_call(context: Any, case: Any, kwargs: Any) -> None:
-    """Replace any valid request timeout with one that the server can meet and that the test can wait for."""
+    """Replace valid time limits with ones that the server can meet and that the test can wait for."""
+    query = case.query or {}
+    if str(query.get("max_staleness")) in ("0", "0.0"):
+        # Most cases have the minimum. No node meets it, so a frontend would retry each of them until its timeout.
+        query["max_staleness"] = TIMEOUT_S
     headers = case.headers or {}
     try:
         if 0 < float(headers.get("Raftfs-Timeout", 0)) <= 3600:
