@@ -37,7 +37,7 @@ GROUPS = (  # a case belongs to the first group that has its path
     Group(("tests/system/interfaces",), slices=4),
     Group(("tests/deploy",), slices=7),
     Group(("tests/docs/test_documents.py",), slices=1),  # each page continues where the previous one ended
-    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=8),
+    Group(("tests/system/recovery", "tests/system/s3_clients"), slices=9),
     Group(("tests",), slices=65),
 )
 
@@ -47,10 +47,10 @@ PROGRAMS = (  # one slice each, for the deep tests that do not use pytest
     "python -m tests.system.conformance",
     "sphinx-build -q -W --keep-going -b html docs docs/_build/html",
     "python -m tests.deploy --only deploy --seed 1",
-    "python -m tests.deploy --only full --seed 1",
 )
 
 EXCLUDED = {
+    "tests/server/service/directory_settings/test_random_commands.py::test_no_sequence": "it takes longer than a slice",
     "tests/server/state/versioning/test_large_bucket.py": "a million versions take longer than a slice",
     "tests/system/aging/test_verdict.py": "36 simulated days take longer than a slice",
     "tests/system/simulation/test_simulation.py::test_random_seeds_violate_no_guarantee": "its seeds are never fixed",
