@@ -152,7 +152,7 @@ async def test_chunk_check_and_membership_change_share_one_deadline(tmp_path: Pa
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         removing = asyncio.create_task(members.remove("n2", timeout_s=1000.0))
-        await until(lambda: cluster.network.requests["n3", "status"] > 0)  # n3 has reported missing chunks
+        await until(lambda: cluster.network.requests["n3", "status"] > 1)  # its first reply reported missing chunks
         for name in ("n1", "n3"):
             await cluster.backfill(name)
         await removing
