@@ -43,9 +43,10 @@ class Gateway:
         if request.method not in ("GET", "HEAD"):
             self.write_sent.set()
 
-    def start(self, program: Sequence[str] | None = None) -> None:
+    def start(self, program: Sequence[str] | None = None, options: Sequence[str] = ()) -> None:
+        arguments = [*self._arguments, *options]
         self._process = spawn(
-            self._arguments, log=self._log, exit_pipe=self._exit_pipe, program=program, variables=self._variables
+            arguments, log=self._log, exit_pipe=self._exit_pipe, program=program, variables=self._variables
         )
 
     def is_ready(self) -> bool:
@@ -73,7 +74,10 @@ class Gateway:
 
 @contextmanager
 def run_gateways(
-    cluster: LocalCluster, format: int = FORMAT_VERSION, program: Sequence[str] | None = None
+    cluster: LocalCluster,
+    format: int = FORMAT_VERSION,
+    program: Sequence[str] | None = None,
+    options: Sequence[str] = (),
 ) -> Iterator[list[Gateway]]:
     """Wait for the data format, and create the buckets, an administrator's key and one with a policy. The first
     gateway reads from a node's files."""
@@ -87,7 +91,7 @@ def run_gateways(
     remote = Gateway(cluster, "remote", remote_port, secrets)
     with ExitStack() as stack:
         for gateway in (local, remote):
-            gateway.start(program)
+            gateway.start(program, options)
             stack.enter_context(closing(gateway))
         wait_until("the gateways", lambda: local.is_ready() and remote.is_ready())
         create_buckets(local.connections["admin@local"])
