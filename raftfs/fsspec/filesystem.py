@@ -538,7 +538,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         """Create a directory. A restrictive ``mode`` is stored, as for an uploaded one."""
         selected = call_options.select(options, call_options.CHANGE)
         path = self._strip_protocol(path)
-        metadata = modes.metadata_for_directory(mode)
+        metadata = modes.metadata_for_new_directory(mode)
         if not metadata or (exist_ok and await self._will_be_directory(path)):
             await self._apply_or_add_to_transaction(
                 "mkdir", path, parents=create_parents, exist_ok=exist_ok, **selected

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import stat
 from typing import Any, Self
 
 import fsspec
@@ -98,7 +97,7 @@ class RaftfsPath(UPath):
                 return
             raise FileExistsError(errno.EEXIST, "File exists", str(self))
         try:
-            self.fs.touch(self.path, if_absent=True, metadata=modes.metadata_for_upload(stat.S_IFREG | mode, None))
+            self.fs.touch(self.path, if_absent=True, metadata=modes.metadata_for_new_file(mode))
         except FileExistsError:
             if not exist_ok:
                 raise

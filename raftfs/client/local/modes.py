@@ -21,8 +21,12 @@ from raftfs.common.disk.file_attributes import stored_mode as stored_mode
 
 def is_restricted(mode: int) -> bool:
     """Always False on Windows, where Python makes modes up."""
+    return HAS_EXECUTABLE_BIT and _lacks_usual_permission(mode)
+
+
+def _lacks_usual_permission(mode: int) -> bool:
     usual = 0o755 if mode & stat.S_IXUSR else 0o644
-    return HAS_EXECUTABLE_BIT and mode & usual != usual
+    return mode & usual != usual
 
 
 def for_new_file(stored: int | None) -> int:
@@ -60,7 +64,7 @@ def metadata_for_upload(mode: int, replaced: Mapping[str, str] | None = None) ->
     if not HAS_EXECUTABLE_BIT or not stat.S_ISREG(mode):
         return {}
     if not is_restricted(mode):
-        return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
+        return metadata_for_new_file(mode)
     old = stored_mode(replaced or {})
     if old is not None and stat.S_IFMT(old) in (0, stat.S_IFREG):
         if mode & stat.S_IXUSR:
@@ -69,10 +73,22 @@ def metadata_for_upload(mode: int, replaced: Mapping[str, str] | None = None) ->
     return {MODE: mode_text(stat.S_IFREG | mode & 0o777)}
 
 
+def metadata_for_new_file(mode: int) -> dict[str, str]:
+    """Return the metadata for a mode that is not made up, such as a caller's argument. It applies on Windows too."""
+    if _lacks_usual_permission(mode):
+        return {MODE: mode_text(stat.S_IFREG | mode & 0o777)}
+    return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
+
+
 def metadata_for_directory(mode: int) -> dict[str, str]:
     """Return the metadata for the stored copy of a local directory."""
+    return metadata_for_new_directory(mode) if HAS_EXECUTABLE_BIT else {}
+
+
+def metadata_for_new_directory(mode: int) -> dict[str, str]:
+    """Like ``metadata_for_new_file``, for a directory. Its owner must be able to fill it."""
     mode = mode & 0o777 | stat.S_IRWXU
-    return {MODE: mode_text(stat.S_IFDIR | mode)} if is_restricted(mode) else {}
+    return {MODE: mode_text(stat.S_IFDIR | mode)} if _lacks_usual_permission(mode) else {}
 
 
 def metadata_for_directory_copy(source: Mapping[str, str]) -> dict[str, str]:
