@@ -7,6 +7,8 @@ import ctypes
 import gc
 import resource
 import sys
+from collections.abc import Callable
+from functools import cache
 from typing import Final
 
 from raftfs import limits
@@ -35,10 +37,22 @@ def raise_open_file_limit() -> None:
 def tune_malloc() -> None:
     """Make glibc retain some freed memory for reuse. By default it returns each large buffer to the kernel, which takes
     longer to zero new pages than the server takes to fill them."""
-    if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+    if (set_option := _glibc_function("mallopt")) is not None:
         set_option(_M_MMAP_THRESHOLD, limits.CHUNK_BYTES + 1024 * 1024)  # a chunk and any header stay below it
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
         set_option(_M_ARENA_MAX, 2)  # by default, each thread retains freed chunks in its own arena
+
+
+def _trim_heap() -> None:
+    """Return all free pages to the kernel. By itself, glibc shrinks only the end of its heap, so one small object there
+    keeps the process at the size of its highest peak."""
+    if (trim := _glibc_function("malloc_trim")) is not None:
+        trim(ctypes.c_size_t(0))
+
+
+@cache
+def _glibc_function(name: str) -> Callable[..., int] | None:
+    return getattr(ctypes.CDLL(None), name, None) if sys.platform == "linux" else None
 
 
 async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
@@ -48,6 +62,7 @@ async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
         await asyncio.sleep(period_s)
         gc.collect()
         free_idle_buffers()
+        _trim_heap()
 
 
 def tune_garbage_collector() -> None:

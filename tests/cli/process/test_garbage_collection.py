@@ -1,10 +1,36 @@
-"""A server frees reference cycles although it allocates too few objects to trigger Python's garbage collector."""
+"""A server frees reference cycles although it allocates too few objects to trigger Python's garbage collector, and
+returns free memory to the kernel."""
 
 import asyncio
 import gc
+import platform
+import subprocess
+import sys
 import weakref
 
+import pytest
+
 from raftfs.common.process_tuning import collect_garbage_periodically
+
+BURST = """
+import asyncio, mmap, pathlib
+from raftfs.common import process_tuning
+
+def resident_mib():
+    return int(pathlib.Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE // 2**20
+
+async def main():
+    process_tuning.tune_malloc()
+    buffers = [bytes([number]) * 2**20 for number in range(1, 65)]
+    del buffers[:-1]  # the last one keeps the heap from shrinking
+    before = resident_mib()
+    collecting = asyncio.create_task(process_tuning.collect_garbage_periodically(0))
+    for _ in range(3):
+        await asyncio.sleep(0)
+    print(before - resident_mib())
+
+asyncio.run(main())
+"""
 
 
 class FailedRequest:
@@ -22,3 +48,9 @@ async def test_periodic_collection_frees_a_cycle_in_the_oldest_generation():
         await asyncio.wait_for(freed.wait(), 30)
     finally:
         collecting.cancel()
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other allocators return memory by their own rules")
+def test_periodic_collection_returns_free_memory_below_a_live_object():
+    returned_mib = int(subprocess.check_output([sys.executable, "-c", BURST]))
+    assert returned_mib >= 60
