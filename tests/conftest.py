@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import itertools
+import logging
 import os
 import signal
 import sys
@@ -109,6 +110,19 @@ def caller_of_direct_calls() -> Iterator[None]:
     callers = sys.modules.get("raftfs.server.service.caller")  # not every platform can import the server
     with nullcontext() if callers is None else callers.CallerScope(callers.TRUSTED_CLIENT):
         yield
+
+
+@pytest.fixture(autouse=True)
+def restore_logging() -> Iterator[None]:
+    """A server's command that runs in this process logs to the test's captured stream. Once that is closed, each record
+    of a later test would print a traceback."""
+    root = logging.getLogger()
+    level = root.level
+    handlers = set(root.handlers)
+    yield
+    root.setLevel(level)
+    for handler in set(root.handlers) - handlers:
+        root.removeHandler(handler)
 
 
 @pytest.fixture
