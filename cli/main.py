@@ -41,7 +41,21 @@ def main() -> None:
         from raftfs_cli.arguments import completion
 
         completion.fix_bash_word_split()
-    sys.exit(run(sys.argv[1:]))
+    code = run(sys.argv[1:])
+    sys.exit(_flush_stdout(code))
+
+
+def _flush_stdout(code: int) -> int:
+    """Return the final exit code. If Python's own flush at exit failed, it would replace the code with 120."""
+    try:
+        if sys.stdout is not None and not sys.stdout.closed:
+            sys.stdout.flush()
+    except OSError as error:
+        from raftfs_cli.terminal import output
+
+        output.discard_stdout()
+        return code or _report_error("", error)
+    return code
 
 
 def run(arguments: list[str]) -> int:

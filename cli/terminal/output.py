@@ -123,9 +123,13 @@ def exit_on_broken_pipe() -> Iterator[None]:
         is_closed_on_windows = sys.platform == "win32" and error.errno == errno.EINVAL and error.filename is None
         if not isinstance(error, BrokenPipeError) and not is_closed_on_windows:
             raise
-        # Python flushes standard output at exit and would report the error again, so redirect it to /dev/null.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        discard_stdout()
         raise typer.Exit(exit_codes.BROKEN_PIPE) from None
+
+
+def discard_stdout() -> None:
+    """Call this after a write has failed. Python flushes standard output at exit, and would report the error again."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def say(line: str) -> None:

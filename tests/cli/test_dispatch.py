@@ -179,9 +179,11 @@ def test_cat_and_ls_behave_the_same_on_the_fast_and_slow_paths(
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("options", [[], ["--timeout", "30"]])
 @pytest.mark.parametrize("command", [["cat", "/main/b"], ["ls", "/main"]])
+@pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_full_or_closed_stdout_gives_the_right_exit_code(
-    raftfs: Raftfs, home: Path, options: list[str], command: list[str]
+    raftfs: Raftfs, home: Path, monkeypatch: pytest.MonkeyPatch, options: list[str], command: list[str], unbuffered: str
 ) -> None:
+    monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
     (home / "a").write_text("a")
     assert raftfs("put", "a", "/main/b").code == exit_codes.OK
     words = [*raftfs_command(), *options, *command]
