@@ -76,3 +76,4 @@ class Since:
     LARGER_INLINE_FILES: Final = 8
     EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats
     KEY_COMMANDS: Final = 8  # one command for each S3 operation on a key, including its implicit directories
+    RECORDED_ID_CHANGES: Final = 8  # backups and standbys learn of a kept version's new ID

@@ -172,6 +172,24 @@ async def test_incremental_backup_after_random_changes_equals_a_full_one(
     assert passes_verification(backups.path)
 
 
+@pytest.mark.parametrize("is_deleted_first", [False, True])
+async def test_null_version_that_gets_its_own_id_in_the_background_is_backed_up(
+    node: InProcessNode, client: AsyncClient, backups: Backups, is_deleted_first: bool
+) -> None:
+    await client.write("/bucket/target/last", b"replaced", parents=True)
+    await client.write("/bucket/source/last", b"moved", parents=True)
+    await write_many(client, "/bucket/source", 100)  # the rename leaves the last key to a job
+    await client.buckets.set("bucket", versioning="Enabled")
+    if is_deleted_first:
+        await client.remove("/bucket/target/last")
+    await client.rename("/bucket/source", "/bucket/target", replace=True)
+    await backup.create(client, backups.path)
+    await run_background_work(node)
+    await backups.add_and_compare()
+    versions = describe_backup(backups.path)["versions of /bucket/target/last"]
+    assert [one["chunks"] for one in versions if one["chunks"]] == [b"replaced", b"moved"]
+
+
 async def test_incremental_backup_reads_and_writes_only_what_has_changed(client: AsyncClient, backups: Backups) -> None:
     await write_many(client, "/many", 1000)
     await client.snapshots.create("monday")

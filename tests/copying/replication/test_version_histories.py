@@ -83,6 +83,38 @@ async def test_file_that_was_deleted_before_versioning_stays_deleted_on_both_clu
             assert await site.history.show("/docs/file", "null") is None
 
 
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("is_deleted_first", [False, True])
+@pytest.mark.parametrize("is_source_faster", [False, True])
+async def test_null_version_that_a_job_gives_its_own_id_is_replicated(tmp_path, is_deleted_first, is_source_faster):
+    async with (
+        InProcessCluster(tmp_path / "a", nodes=1, cluster_id="a") as one,
+        InProcessCluster(tmp_path / "b", nodes=1, cluster_id="b") as other,
+        AsyncClient(one.urls[0]) as source,
+        AsyncClient(other.urls[0]) as target,
+    ):
+        async with source.transaction() as tx:
+            tx.write("/docs/new/last", b"replaced", parents=True)
+            for name in (*range(100), "last"):  # the rename leaves the last key to a job
+                tx.write(f"/docs/old/{name}", b"moved", parents=True)
+        await source.buckets.set("docs", versioning="Enabled")
+        if is_deleted_first:
+            await source.remove("/docs/new/last")
+        await catch_up((source, target))
+        await source.rename("/docs/old", "/docs/new", replace=True)
+        await catch_up((source, target))
+        for cluster in (one, other) if is_source_faster else (other, one):
+            while (await cluster.nodes["n1"].service.proposer.propose(Prune())).pruned:
+                pass
+            await catch_up((source, target))
+        wanted, copied = [(await read_histories(site))["/docs/new/last"] for site in (source, target)]
+        assert [version for version in copied if version in wanted] == wanted
+        if is_source_faster:  # the standby's own job has added a duplicate, which the key's next change removes
+            await source.write("/docs/new/last", b"next")
+            await catch_up((source, target))
+        await assert_same_histories(source, target)
+
+
 async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):
     source, target = sites
     await source.buckets.create("docs", versioning="Enabled")

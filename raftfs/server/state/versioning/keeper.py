@@ -12,6 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
@@ -150,7 +151,8 @@ class VersionKeeper:
             if is_current_null or (other is not None and other.since > row.since):
                 if is_backlog or row.is_delete_marker or versioning.status == "Suspended":
                     return
-                row = _with_id(row, self._tree.version_ids.generate(row.origin))
+                row = self.with_new_id(row)
+                self._record_id_change(path)
             elif other is not None:
                 self._supersede_null(other, versioning)
         self.insert(row)
@@ -186,6 +188,12 @@ class VersionKeeper:
     def _change_id(self, row: KeptRow) -> None:
         renamed = self.with_new_id(row)
         update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
+        self._record_id_change(row.path)
+
+    def _record_id_change(self, path: str) -> None:
+        """A job has no event, and until it ran, a newer null version hid this one from backups and standbys."""
+        if self._meta.format >= Since.RECORDED_ID_CHANGES:
+            record_version_change(self._db, self._meta, path)
 
     def _is_newest_null(self, row: KeptRow) -> bool:
         rows_max = self._meta.rules.undelete_rows_max
