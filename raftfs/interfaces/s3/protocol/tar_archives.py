@@ -19,6 +19,7 @@ from raftfs.common.thread_pool import to_thread
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
 
 _BLOCK_BYTES: Final = tarfile.BLOCKSIZE
+_READ_AHEAD_BYTES: Final = 64 * 1024
 _GZIP_MAGIC: Final = b"\x1f\x8b\x08"
 _GZIP_WBITS: Final = 16 + zlib.MAX_WBITS
 # Rejected by name. S2 has no maintained Python library, and a decoder in Python would occupy the interpreter.
@@ -77,15 +78,34 @@ async def _decompressed(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         raise _malformed_error("its gzip stream is truncated")
 
 
+class _BufferedSpool:
+    """Reads ahead, because each read from a spool's file is a call in another thread."""
+
+    def __init__(self, spool: Spool) -> None:
+        self._spool = spool
+        self._start = 0
+        self._data = b""
+
+    async def read(self, start: int, stop: int) -> bytes:
+        stop = min(stop, self._spool.end)
+        if start >= stop:
+            return b""
+        if start < self._start or stop > self._start + len(self._data):
+            self._data = await self._spool.read(start, stop + _READ_AHEAD_BYTES)
+            self._start = start
+        return self._data[start - self._start : stop - self._start]
+
+
 async def iter_members(spool: Spool) -> AsyncIterator[ArchiveMember]:
     """Yield the members of a tar archive. Raise S3Error if it is malformed, or has links or other special files."""
+    buffered = _BufferedSpool(spool)
     offset = 0
     pax = dict[str, str]()
-    while (header := await _read_header(spool, offset)) is not None:
+    while (header := await _read_header(buffered, offset)) is not None:
         start = offset + _BLOCK_BYTES
         size = header.size
         if header.type in _EXTENSION_TYPES:
-            pax |= await _read_extension(spool, header, start)
+            pax |= await _read_extension(buffered, header, start)
             if len(pax) > limits.S3_ARCHIVE_KEYWORDS_MAX:
                 raise _malformed_error(f"the extended header at offset {offset} has too many keywords")
         else:
@@ -107,10 +127,8 @@ async def iter_members(spool: Spool) -> AsyncIterator[ArchiveMember]:
         raise _malformed_error("it is truncated")
 
 
-async def _read_header(spool: Spool, offset: int) -> tarfile.TarInfo | None:
+async def _read_header(spool: _BufferedSpool, offset: int) -> tarfile.TarInfo | None:
     """Return None at the end of the archive: two empty blocks, which minio-go omits."""
-    if offset >= spool.end:
-        return None
     blocks = await spool.read(offset, offset + 2 * _BLOCK_BYTES)
     if not any(blocks):
         return None
@@ -123,7 +141,7 @@ async def _read_header(spool: Spool, offset: int) -> tarfile.TarInfo | None:
         raise _malformed_error(f"{error} at offset {offset}") from None
 
 
-async def _read_extension(spool: Spool, header: tarfile.TarInfo, start: int) -> dict[str, str]:
+async def _read_extension(spool: _BufferedSpool, header: tarfile.TarInfo, start: int) -> dict[str, str]:
     """Return the keywords that a pax header or a long name of GNU tar sets for the next member."""
     if not 0 <= header.size <= limits.S3_ARCHIVE_HEADER_BYTES_MAX:
         raise _malformed_error(f"the extended header at offset {start} is too long")
