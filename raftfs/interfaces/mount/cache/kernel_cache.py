@@ -20,7 +20,7 @@ from raftfs import limits
 from raftfs.common.revisions import FileRevision
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
-from raftfs.interfaces.mount.cache.kernel_names import note_name_lost
+from raftfs.interfaces.mount.cache.kernel_names import LOOKUP_TO_USE_S, note_name_lost
 from raftfs.interfaces.mount.cache.validation import CacheValidator
 from raftfs.interfaces.mount.kernel import abi
 from raftfs.interfaces.mount.kernel.name_expiry import NameExpiry
@@ -66,6 +66,8 @@ class KernelCache:
         ``validated_s``: for how long the reply is valid even if the watch reports nothing."""
         now_s = self._last_use_s = _now_s()
         self._is_in_use.set()
+        if includes_name and now_s < node.retry_lookup_s + LOOKUP_TO_USE_S:
+            return 0.0  # if the cached name became stale, another thread's retry would get a second ESTALE
         ttl_s = max(validated_s, self._ttl_while_watching_s(node))
         if not ttl_s:
             return 0.0

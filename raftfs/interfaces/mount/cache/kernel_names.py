@@ -129,7 +129,7 @@ class StaleNameGuard:
 
     def note_retry_lookup(self, node: Inode, thread: int, since_s: float) -> None:
         """Record that a thread which ``may_be_retrying`` gets an inode as the store had it after ``since_s``."""
-        node.retry_lookup_s = since_s
+        node.retry_lookup_s = max(node.retry_lookup_s, since_s)  # lookups can finish in any order
         if (rejection := self._recent_rejection(thread)) is not None:
             self._recheck(node, rejection)
             rejection.looked_up.add(node.node_id)
