@@ -115,9 +115,10 @@ class UndoDecider:
             return UndoStep(path, "lost", "its earlier version was purged, or pruned from the history")
         states, ended = self._follow_streak(path, after)
         if ended is not None:
-            if before.is_directory and current.is_directory and before.inode != after.inode:
-                return None  # it exists again, and its metadata is someone else's business
             # Restoring a directory as a whole brings back the author's own versions, too.
+            is_own_version = any(one.version == current.version for one in states)
+            if before.is_directory and current.is_directory and before.inode != after.inode and not is_own_version:
+                return None  # it exists again, and its metadata is someone else's business
             came_with_parent = current.since == current.parent_named and not current.is_absent
             is_restorable = came_with_parent or (before.is_directory and current.is_directory)
             if not (is_restorable and any(map(current.is_equivalent, states))):

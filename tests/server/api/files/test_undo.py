@@ -101,6 +101,20 @@ async def test_later_changes_of_others_are_conflicts_and_are_left(site: Site) ->
     assert files == kept | {"/dir/x": b"/dir/x", "/dir/y": b"/dir/y"}
 
 
+@pytest.mark.parametrize("removed", ["/top", "/top/replaced"])
+async def test_directory_that_was_replaced_and_then_deleted_gets_its_metadata_back(site: Site, removed: str) -> None:
+    _, admin, thief, other = site
+    for name in ("replaced", "moved"):
+        await other.mkdir(f"/top/{name}", parents=True)
+        await other.set_metadata(f"/top/{name}", {"name": name})
+    since, good = await admin.revision(), await read_tree(admin)
+    await thief.rename("/top/moved", "/top/replaced", replace=True)
+    await thief.remove(removed, recursive=True)
+    await admin.history.undo("thief", since=since)
+    assert await read_tree(admin) == good
+    assert (await admin.history.undo("thief", since=since)).changes == []
+
+
 @with_seeds
 async def test_random_changes_are_undone_despite_an_interruption(site: Site, seeds: range) -> None:
     cluster, admin, thief, other = site
