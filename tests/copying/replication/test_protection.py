@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from raftfs import ObjectLockRequest, errors
+from raftfs import ObjectLockRequest, errors, limits
 from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.request import json_request
@@ -234,16 +234,18 @@ async def test_promotion_undoes_a_partial_change_despite_locks(clusters):
 @pytest.mark.deep
 async def test_directory_that_is_too_large_for_one_request_under_object_lock_is_moved_and_deleted(sites):
     source, target = sites
-    await source.write("/worm/0/f", b"", parents=True)
-    for level in range(14):  # more than 30,000 entries
+    await source.write("/worm/0/1/2/3/4/f", b"", parents=True)
+    for level in range(12):
         await source.mkdir(f"/worm/{level + 1}")
         await source.copy(f"/worm/{level}", f"/worm/{level + 1}/a")
         await source.rename(f"/worm/{level}", f"/worm/{level + 1}/b")
     await catch_up(sites)
     await target.admin.retention.enable("/worm")
-    await source.rename("/worm/14", "/worm/moved")
+    await source.rename("/worm/12", "/worm/moved")
     await catch_up(sites)
-    assert await read_tree(target) == await read_tree(source)
+    tree = await read_tree(source)
+    assert len(tree) * limits.LOCKED_ENTRY_COST_COPIES > limits.COPY_ENTRIES_MAX
+    assert await read_tree(target) == tree
     await source.remove("/worm/moved", recursive=True)
     await catch_up(sites)
     assert sorted(await read_tree(target)) == ["/", "/worm"]

@@ -151,7 +151,9 @@ async def test_large_puts_over_slow_links_send_each_chunk_once(
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(mib * MIB), ack=ack) for number in range(files)]
         await cluster.run_with_stable_leader(asyncio.gather(*puts))
-        await cluster.client.admin.cluster.wait()
+        # A quorum can leave all chunks to one member's backfill, which pauses between its rounds.
+        backfill_s = 2 * files * mib * MIB / (mbit * MBIT)
+        await cluster.client.admin.cluster.wait(timeout=cluster.client.options.deadline_s + backfill_s)
         assert_sent_once(cluster, files * mib * MIB)
 
 

@@ -162,10 +162,10 @@ def peak_mib():
     return next(int(line.split()[1]) for line in open("/proc/self/status") if line.startswith("VmHWM")) // 1024
 
 fs = raftfs.connect(sys.argv[1]) if sys.argv[2] == "client" else fsspec.filesystem("raftfs", endpoints=sys.argv[1])
-fs.mkdir("/" + sys.argv[2])
+fs.mkdir(f"/many-{sys.argv[2]}")
 block = os.urandom(300_000)
 before = peak_mib()
-files = [fs.open(f"/{sys.argv[2]}/{number}", "wb") for number in range(300)]
+files = [fs.open(f"/many-{sys.argv[2]}/{number}", "wb") for number in range(300)]
 for _ in range(4):
     for file in files:
         file.write(block)

@@ -61,7 +61,8 @@ async def test_files_of_boundary_sizes_are_readable_on_every_node(
     assert (stat.size, created) == (size, True)
     for name in three.names:
         assert await three.read(name, "/f") == data
-    assert bool(three.digests("n1")) == (size > limits.INLINE_FILE_BYTES_MAX)
+    inline_bytes_max = limits.INLINE_FILE_BYTES_MAX if announced else limits.INLINE_BYTES_MAX
+    assert bool(three.digests("n1")) == (size > inline_bytes_max)
 
 
 async def test_a_large_file_is_on_every_node(three: FakeCluster) -> None:
