@@ -96,6 +96,21 @@ async def test_a_read_does_not_wait_for_the_backfill(tmp_path: Path) -> None:
         slow.cancel()
 
 
+async def test_backfill_skips_chunks_that_a_read_fetched_meanwhile(tmp_path: Path) -> None:
+    data = os.urandom(2 * limits.CHUNK_BYTES)
+    async with fake_cluster(tmp_path, backfill_mb_per_s=limits.CHUNK_BYTES / 1e6) as three:
+        async with three.member_down("n3"):
+            await three.put("/f", data)
+        three.log.catch_up("n3")
+        counters = three.services["n3"].replicas.counters
+        backfill = asyncio.create_task(three.backfill("n3"))
+        await until(lambda: len(three.digests("n3")) > 0)  # the second chunk waits for one second
+        assert await three.read("n3", "/f") == data
+        await backfill
+        assert counters.fetched_bytes == len(data)
+        assert three.missing_chunks("n3") == 0
+
+
 async def test_fetch_falls_back_to_a_replica_owner_that_backfill_did_not_know(three: FakeCluster) -> None:
     """Reads and backfill share one transfer. The member that was expected to have the chunk has lost it."""
     async with three.member_down("n3"):

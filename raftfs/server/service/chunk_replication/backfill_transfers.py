@@ -135,6 +135,10 @@ class BackfillTransfers:
 
     async def _fetch_single(self, ref: ChunkRef, sources: Sequence[str], outcome: PageOutcome) -> None:
         await self._throttle.acquire(ref.length)
+        if await self._workers.run(self._store.has, ref.digest):  # a read has fetched it while this transfer waited
+            self._throttle.refund(ref.length)
+            outcome.stored.append(ref.digest)
+            return
         try:
             await self._replicas.fetch(ref, sources)
         except RaftfsError as error:
