@@ -29,6 +29,9 @@ def main() -> None:
         from raftfs_cli.process import container
 
         container.exec_default_command()
+    for name in ("stdout", "stderr"):
+        if getattr(sys, name) is None:  # the caller has closed it, as with `>&-`
+            setattr(sys, name, open(os.devnull, "w", encoding="utf-8"))  # noqa: SIM115 - until exit
     if isinstance(sys.stdout, io.TextIOWrapper) and isinstance(sys.stdout.buffer, io.FileIO):
         # With PYTHONUNBUFFERED, as in many images, the rest of a short write to a full disk would be dropped silently.
         sys.stdout = open(sys.stdout.fileno(), "w", 1, sys.stdout.encoding, closefd=False)  # noqa: SIM115 - until exit
@@ -48,7 +51,7 @@ def main() -> None:
 def _flush_stdout(code: int) -> int:
     """Return the final exit code. If Python's own flush at exit failed, it would replace the code with 120."""
     try:
-        if sys.stdout is not None and not sys.stdout.closed:
+        if not sys.stdout.closed:
             sys.stdout.flush()
     except OSError as error:
         from raftfs_cli.terminal import output

@@ -195,3 +195,10 @@ def test_full_or_closed_stdout_gives_the_right_exit_code(
     with open(writer, "wb") as left:
         done = subprocess.run(words, stdout=left, stderr=subprocess.PIPE, text=True, check=False)
     assert (done.returncode, done.stderr) == (exit_codes.BROKEN_PIPE, "")
+
+
+def test_command_works_without_stdout_and_stderr(raftfs: Raftfs, home: Path) -> None:
+    (home / "a").write_text("content")
+    command = [*raftfs_command(), "put", "a", "/main/silent"]
+    subprocess.run(["sh", "-c", '"$@" >&- 2>&-', "sh", *command], check=True)
+    assert raftfs("cat", "/main/silent").out == "content"
