@@ -29,7 +29,6 @@ _LARGE_WRITES_MAX: Final = 60
 """After this many large writes, only small files are written: old versions are retained, and the disks are small."""
 
 _FILE_NAMES: Final = ("a", "b", "c", "d")
-_MKDIR_S_MAX: Final = 60.0
 _S3_THINK_TIME_S: Final = 0.05
 _S3_READ_WEIGHTS: Final[dict[str, int]] = {"register": 10, "files": 10, "large": 1}
 _S3_FINAL_ATTEMPTS: Final = 5
@@ -51,9 +50,13 @@ class WorkDir:
 
 
 class Workload:
-    """The ``count`` concurrent clients of a run. ``think_factor`` scales their wait between two operations."""
+    """The ``count`` concurrent clients of a run. ``think_factor`` scales their wait between two operations. It is
+    an anomaly if a directory cannot be created for ``outage_s_max``."""
 
-    def __init__(self, servers: TargetServers, seed: int, count: int, think_factor: float = 1.0) -> None:
+    def __init__(
+        self, servers: TargetServers, seed: int, count: int, think_factor: float = 1.0, *, outage_s_max: float = 60.0
+    ) -> None:
+        self._outage_s_max = outage_s_max
         self.results = ClientResults()
         self.workdirs: list[WorkDir] = []
         self._servers, self._seed, self._count, self._think_factor = servers, seed, count, think_factor
@@ -188,7 +191,7 @@ class Workload:
     async def _create_directory(self, path: str, rng: random.Random) -> None:
         """Create a directory, retrying until it succeeds. Record an anomaly if that takes long without full disks."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
-        end = time.monotonic() + _MKDIR_S_MAX
+        end = time.monotonic() + self._outage_s_max
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:
             while True:
                 url = f"{self._servers.urls[self._servers.pick_server(rng)]}/v1/dirs{path}"
@@ -197,9 +200,9 @@ class Workload:
                         if response.status in (200, 201):
                             return
                         if response.status == 507:
-                            end = time.monotonic() + _MKDIR_S_MAX
+                            end = time.monotonic() + self._outage_s_max
                 if time.monotonic() > end:
-                    self.results.anomalies.append(f"{path} could not be created in {_MKDIR_S_MAX:g} s")
+                    self.results.anomalies.append(f"{path} could not be created in {self._outage_s_max:g} s")
                     end = math.inf
                 await asyncio.sleep(0.2)
 

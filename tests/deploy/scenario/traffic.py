@@ -27,6 +27,8 @@ from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingCl
 
 CLIENTS: Final = 4
 REGISTER: Final = "/register"
+_OUTAGE_S_MAX: Final = 300.0
+"""Unlike the nemesis, some phases keep the whole cluster down for minutes on purpose."""
 _PAUSE: Final = 8.0  # the playbooks need CPU time too
 _BODY_BYTES: Final = 200
 _THINK_S: Final = 0.2  # also the resolution of the measured interruptions
@@ -81,7 +83,7 @@ class Traffic:
 
     def __init__(self, cluster: ClusterEndpoints, seed: int, connect: Callable[[], AsyncClient]) -> None:
         self.cluster = cluster
-        self.clients = Workload(cluster, seed, CLIENTS, _PAUSE)
+        self.clients = Workload(cluster, seed, CLIENTS, _PAUSE, outage_s_max=_OUTAGE_S_MAX)
         self.watch = ClusterObserver(cluster)
         self._connect = connect
         self._write_times: list[float] = []

@@ -24,7 +24,7 @@ TAG: Final = raftfs.__version__
 """The tag that the chart uses by default."""
 RESTIC: Final = "localhost/restic:test"
 NEXT_TAG: Final = "next"
-PREVIOUS_TAG: Final = "0.3.0"
+PREVIOUS_TAG: Final = releases.released_formats()[releases.PREVIOUS]
 """The tag that the chart of the last release uses by default."""
 _OPAQUE: Final = ".wh..wh..opq"
 """In a layer, this file hides what lower layers have in its directory."""
