@@ -124,8 +124,11 @@ def test_connection_after_a_rejected_upload(new_loop: Callable, then: str) -> No
             site = Site(app, server, stack)
             site.fill(RequestClass.MEDIUM_WRITE)
             reader, writer = await site.connect()
-            writer.write(put("a", body, Raftfs_Timeout="0.1"))
+            rejected = put("a", body, Raftfs_Timeout="0.1")
+            writer.write(rejected[:-1])
             assert (await read_response(reader)).status == 503
+            # Only now: older uvloop defers small writes, and a connection with an unsent response gets no short read.
+            writer.write(rejected[-1:])
             (connection,) = server.connections
             await until(lambda: connection.is_idle)
             if then == "retry":

@@ -140,6 +140,8 @@ def test_grid_works_with_keyboard_and_mouse(browser: Browser, cluster: LocalClus
     browser.press(Keys.DELETE)
     wait_until("it to be deleted", lambda: not client.exists("/tiles/f19.txt"))
     browser.wait_gone(NAME, "f19.txt")
+    browser.press(Keys.HOME)  # the first row has scrolled under the header
+    assert browser.focused_label() == "box"
 
     actions = ActionChains(browser.chrome)
     actions.key_down(Keys.CONTROL).click(browser.find(NAME, "f2.txt")).click(browser.find(NAME, "f3.txt"))

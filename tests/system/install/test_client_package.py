@@ -105,13 +105,15 @@ def full_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build(f"git+file://{ROOT}", tmp_path_factory.mktemp("full-wheel"))
 
 
+def extract_source(format: int, folder: Path) -> Path:
+    releases.extract_files(format, folder, "raftfs", "cli", "deploy/client", "pyproject.toml", "README.md", "LICENSE")
+    return folder
+
+
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source of the last release."""
-    folder = tmp_path_factory.mktemp("released")
-    names = ("raftfs", "cli", "deploy/client", "pyproject.toml", "README.md", "LICENSE")
-    releases.extract_files(releases.PREVIOUS, folder, *names)
-    return folder
+    return extract_source(releases.PREVIOUS, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture(scope="module")
@@ -169,10 +171,11 @@ def test_server_features_name_the_full_package(programs: Path, tmp_path: Path) -
 
 @pytest.mark.deep
 def test_client_is_upgraded_and_exchanged_for_the_full_package(
-    client_wheel: Path, full_wheel: Path, released: Path, tmp_path: Path
+    client_wheel: Path, full_wheel: Path, tmp_path: Path
 ) -> None:
+    source = extract_source(6, tmp_path / "source")  # the last release whose client package included the server
     environment = Environment(tmp_path / "environment")
-    environment.install(build(released / "deploy/client", tmp_path / "wheel"))
+    environment.install(build(source / "deploy/client", tmp_path / "wheel"))
     run(environment.python, "-I", "-c", "import raftfs.server")  # leaves compiled files, which no installer knows
     environment.install(client_wheel)
     environment.check_client()

@@ -141,9 +141,14 @@ def test_webdav_cannot_destroy_a_locked_version(vault: Vault) -> None:
     )
 
 
-@pytest.mark.cluster
-def test_mount_cannot_destroy_a_locked_version(vault: Vault, tmp_path: Path) -> None:
+@pytest.fixture
+def mountable() -> None:
+    """Skip before ``vault`` is set up, whose teardown expects that the test has run."""
     skip_unless_mountable()
+
+
+@pytest.mark.cluster
+def test_mount_cannot_destroy_a_locked_version(mountable: None, vault: Vault, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(ROOT)
     mount = MountProcess(tmp_path / "mount", vault.servers.node, "-o", f"token=@{tmp_path / 'token'},link=copy")
     try:
@@ -160,8 +165,7 @@ def test_mount_cannot_destroy_a_locked_version(vault: Vault, tmp_path: Path) -> 
 
 
 @pytest.mark.deep
-def test_oversized_rename_on_a_mount_fails_with_exdev(vault: Vault, tmp_path: Path) -> None:
-    skip_unless_mountable()
+def test_oversized_rename_on_a_mount_fails_with_exdev(mountable: None, vault: Vault, tmp_path: Path) -> None:
     vault.fs.remove(vault.file.path)
     vault.fs.mkdir("/tree/0", parents=True)
     for number in range(1, 15):  # each copy doubles the tree, up to 32,768 entries
