@@ -37,6 +37,7 @@ def allowing_nested_updates(update: F) -> F:
     def run(client: object, /, path: object, change: Callable[[bytes], object], **options: Any) -> Any:
         return update(client, path, inside_change()(change), **options)
 
+    run.__annotations__ = update.__annotations__  # from Python 3.14 on, ``wraps`` does not copy assigned annotations
     return cast("F", run)
 
 
