@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 suite=$1
 shift
 mirror=http://deb.debian.org/debian
-packages=tox,openssl,iproute2,e2fsprogs,curl
+packages=tox,openssl,iproute2,e2fsprogs,curl,git,rsync,make,fuse3
 tree=/var/cache/raftfs-debian/$suite-$(echo "$packages" | cksum | cut -d' ' -f1)
 
 if [ ! -d "$tree" ]; then

@@ -53,7 +53,8 @@ def test_unknown_command_suggests_the_raftfs_equivalent(
 
 def test_unreachable_default_endpoint_suggests_dev_up(monkeypatch: pytest.MonkeyPatch) -> None:
     # Use a separate network namespace, where nothing can be listening at the default address.
-    words = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh"]
+    as_root = ["--map-root-user"] if os.geteuid() else []  # a chroot has no user namespaces
+    words = ["unshare", *as_root, "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh"]
     done = subprocess.run(
         [*words, *raftfs_command(), "--timeout", "0.5", "ls"], capture_output=True, text=True, check=False,
         env={name: value for name, value in os.environ.items() if name != "RAFTFS_ENDPOINTS"},
