@@ -7,8 +7,10 @@ import pytest
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from tests.deploy.harness.controller import PlaybookResult
+from tests.deploy.harness.managed_cluster import CheckFailed
 from tests.deploy.scenario.history_checker import find_violations, format_table
-from tests.deploy.scenario.traffic import longest_gap
+from tests.deploy.scenario.runner import expect_available
+from tests.deploy.scenario.traffic import Interruption, longest_gap
 
 
 def sequential_history(*operations: tuple[h.Call, str | None, int | None]) -> ClientResults:
@@ -64,6 +66,13 @@ def test_longest_gap_is_clipped_to_the_interval() -> None:
     assert longest_gap(moments, 3.0, 6.0) == 2.0, "what began before counts from the beginning on"
     assert longest_gap(moments, 6.0, 19.0) == 13.0, "a time without any is as long as the whole"
     assert longest_gap([], 0.0, 4.0) == 4.0
+
+
+def test_long_interruption_of_writes_or_reads_fails_a_phase() -> None:
+    expect_available(Interruption(write_s=8.0, read_s=8.0))
+    for seen in (Interruption(write_s=90.0, read_s=1.0), Interruption(write_s=1.0, read_s=90.0)):
+        with pytest.raises(CheckFailed, match="unavailable for 90 s"):
+            expect_available(seen)
 
 
 RECAP_OUTPUT = """

@@ -230,7 +230,7 @@ STEPS: Final = (
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
     PhaseSpec("colleague", "a second controller, with the collection", secrets_phases.second_controller),
     PhaseSpec("secrets", "lost secrets, and a stale copy", secrets_phases.lost_secrets),
-    PhaseSpec("expired", "expired certificates", secrets_phases.expired_certificates),
+    PhaseSpec("expired", "expired certificates", secrets_phases.expired_certificates, has_outage=True),
     PhaseSpec(
         "addresses",
         "another cluster, with host names and NAT",

@@ -20,9 +20,10 @@ from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, SETTLE_S_MAX, 
 from tests.deploy.harness.wheels import Wheels
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
-from tests.deploy.scenario.traffic import ClusterEndpoints, Traffic
+from tests.deploy.scenario.traffic import ClusterEndpoints, Interruption, Traffic
 
 OPERATIONS_PER_S_MIN: Final = 5.0  # the clients reach about 20
+_INTERRUPTION_S_MAX: Final = 60.0  # of writes or reads, in a phase without a deliberate outage
 _POLL_S: Final = 0.2
 _TEST: Final = "deploy test"
 
@@ -32,7 +33,7 @@ State = Literal["passed", "failed", "not run"]
 class PhaseSpec(NamedTuple):
     """The definition of a phase. ``needs`` names its prerequisites besides the first deploy. A phase that
     ``is_concurrent`` uses another cluster, and runs alongside the next phase that is not concurrent. One that
-    ``is_standalone`` does not need the first deploy."""
+    ``is_standalone`` does not need the first deploy. One that ``has_outage`` takes the cluster down on purpose."""
 
     name: str
     title: str
@@ -40,6 +41,7 @@ class PhaseSpec(NamedTuple):
     needs: Sequence[str] = ()
     is_concurrent: bool = False
     is_standalone: bool = False
+    has_outage: bool = False
 
 
 @dataclass
@@ -126,6 +128,13 @@ def _copy_example(name: str, deploy: Path, wheels: Wheels) -> Path:
     return where
 
 
+def expect_available(seen: Interruption) -> None:
+    """Raise ``CheckFailed`` if writes or reads were interrupted for too long."""
+    longest_s = max(seen.write_s, seen.read_s)
+    if longest_s > _INTERRUPTION_S_MAX:
+        raise CheckFailed(f"the cluster was unavailable for {longest_s:.0f} s")
+
+
 def log_progress(text: str, test: str = _TEST) -> None:
     """Print a progress message."""
     print(f"{test}: {text}", file=sys.stderr, flush=True)
@@ -196,15 +205,17 @@ class PhaseRunner:
     async def _run_sequence(self, sequence: _Sequence) -> bool:
         """Run phases one after another. Stop and return False as soon as one fails."""
         for phase, step in sequence:
-            if not await self._run_phase(phase, step.run):
+            if not await self._run_phase(phase, step):
                 return False
         return True
 
-    async def _run_phase(self, phase: PhaseResult, do: Callable[[Any], Awaitable[None]]) -> bool:
+    async def _run_phase(self, phase: PhaseResult, step: PhaseSpec) -> bool:
         begin, had_traffic = time.monotonic(), self.traffic is not None
         log_progress(f"{phase.name} ...", self.report.test)
         try:
-            await do(self)
+            await step.run(self)
+            if had_traffic and not step.has_outage:
+                expect_available(self.workload.interruption(begin, time.monotonic()))
         except Exception as error:  # any error ends the scenario, but the history is still checked
             phase.state, phase.said = "failed", f"{type(error).__name__}: {error}"
             self.report.complaints.append(f"{phase.name}: {phase.said}")

@@ -28,7 +28,7 @@ from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingCl
 CLIENTS: Final = 4
 REGISTER: Final = "/register"
 _OUTAGE_S_MAX: Final = 300.0
-"""Unlike the nemesis, some phases keep the whole cluster down for minutes on purpose."""
+"""Some phases keep the whole cluster down for minutes on purpose. The runner has a lower limit for the others."""
 _PAUSE: Final = 8.0  # the playbooks need CPU time too
 _BODY_BYTES: Final = 200
 _THINK_S: Final = 0.2  # also the resolution of the measured interruptions

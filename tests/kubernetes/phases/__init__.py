@@ -33,21 +33,23 @@ _MEMBERS: Final = (
     PhaseSpec("hardening", "no root, read-only root file system", installation.check_hardening, ("services",)),
     PhaseSpec("leader", "killed leader", failures.kill_leader),
     PhaseSpec("emptied", "emptied volume", failures.empty_volume),
-    PhaseSpec("rollback", "rolled-back volume", failures.roll_back_volume),
-    PhaseSpec("all-emptied", "two and three emptied volumes", failures.empty_all_volumes),
+    PhaseSpec("rollback", "rolled-back volume", failures.roll_back_volume, has_outage=True),
+    PhaseSpec("all-emptied", "two and three emptied volumes", failures.empty_all_volumes, has_outage=True),
     PhaseSpec("grow", "from three members to five", scaling.grow),
     PhaseSpec("shrink", "back to three, rejected at first", scaling.shrink, ("grow",)),
     PhaseSpec("enlarge", "larger volumes without a restart", enlargement.enlarge),
     PhaseSpec("witness", "two data members and a witness", witness.witness),
-    PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall),
+    PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall, has_outage=True),
     PhaseSpec("customized", "packaged copy, other names and user", customized_installation.customized_installation),
     PhaseSpec("degraded", "upgrade while a member is down, rejected", upgrade.reject_upgrade),
-    PhaseSpec("wrong-value", "wrong configuration, with and without the check", wrong_value.wrong_value),
+    PhaseSpec(
+        "wrong-value", "wrong configuration, with and without the check", wrong_value.wrong_value, has_outage=True
+    ),
     PhaseSpec("gitops", "Argo CD's order: first sync, second sync, rotation", gitops.sync_and_rotate),
 )
 _VOLUMES: Final = (
     PhaseSpec("shared-volume", "pods append and lock during failures", volume_mounts.shared_volume),
-    PhaseSpec("no-quorum", "pod deleted without a quorum", volume_mounts.deletion_without_quorum),
+    PhaseSpec("no-quorum", "pod deleted without a quorum", volume_mounts.deletion_without_quorum, has_outage=True),
     PhaseSpec("permissions", "volumes: fsGroup and df", volume_permissions.volume_permissions),
     PhaseSpec("existing", "an existing bucket as a volume", existing_data.existing_bucket),
     PhaseSpec("upgrade", "rolling upgrade", upgrade.upgrade),
