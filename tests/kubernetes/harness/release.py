@@ -13,7 +13,7 @@ from raftfs import AsyncClient
 from tests.deploy.harness.managed_cluster import SETTLE_S_MAX
 from tests.deploy.scenario.traffic import ClusterEndpoints
 from tests.kubernetes.harness import images, manual, volumes
-from tests.kubernetes.harness.cluster import Kubernetes, expect
+from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, expect
 from tests.support.repository import ROOT
 
 _CHART: Final = "deploy/helm/raftfs"
@@ -68,6 +68,12 @@ class Release:
     async def try_upgrade(self, *options: str) -> str:
         """Return the error message of an upgrade that must fail."""
         return await self._kubernetes.helm("upgrade", self.name, _CHART, "--reuse-values", *options, must_fail=True)
+
+    async def uninstall(self) -> None:
+        """Uninstall, and wait until the members' pods are gone. Helm sometimes returns while they are terminating."""
+        timeout = f"--timeout={READY_S_MAX}s"
+        await self._kubernetes.helm("uninstall", self.name, "--wait", "--cascade=foreground", timeout)
+        await self._kubernetes.kubectl("wait", "--for=delete", "pods", f"--selector={self.members_selector}", timeout)
 
     async def follow_manual(self, heading: str, containing: str) -> str:
         """Run the commands of one of the manual's examples; see ``manual.example``."""

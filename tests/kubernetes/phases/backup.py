@@ -98,7 +98,7 @@ class _NewInstallation:
 
     async def delete(self) -> None:
         """Delete the release with all its data, as the manual says."""
-        await self.kubernetes.helm("uninstall", self.release.name, "--wait", "--cascade=foreground", _TIMEOUT)
+        await self.release.uninstall()
         await self.run(manual.example("Uninstall", "kubectl delete"))
 
 

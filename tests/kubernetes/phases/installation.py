@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import aiohttp
 
-from tests.kubernetes.harness.cluster import READY_S_MAX, expect
+from tests.kubernetes.harness.cluster import expect
 from tests.kubernetes.scenario import KubernetesScenario
 from tests.support.repository import ROOT
 
@@ -75,9 +75,8 @@ async def check_hardening(scenario: KubernetesScenario) -> None:
 
 async def reinstall(scenario: KubernetesScenario) -> None:
     """Uninstall, and repeat the commands of the installation. The cluster resumes from its volumes."""
-    kubernetes, release = scenario.kubernetes, scenario.release
     await scenario.write_large_file()
-    await kubernetes.helm("uninstall", release.name, "--wait", "--cascade=foreground", f"--timeout={READY_S_MAX}s")
-    expect(not await release.pod_uids(), "members run after the uninstallation")
+    await scenario.release.uninstall()
+    expect(not await scenario.release.pod_uids(), "members run after the uninstallation")
     await _install_and_upload(scenario)
     await scenario.expect_recovery()

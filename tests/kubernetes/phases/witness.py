@@ -15,7 +15,7 @@ from raftfs import AsyncClient
 from raftfs.server.chunks import hash_chunk
 from tests.deploy.scenario.runner import PhaseSpec
 from tests.kubernetes.harness import images, manual, node
-from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, expect
+from tests.kubernetes.harness.cluster import Kubernetes, expect
 from tests.kubernetes.phases import enlargement, upgrade
 from tests.kubernetes.scenario import KubernetesScenario
 
@@ -50,7 +50,7 @@ async def witness(scenario: KubernetesScenario) -> None:
         ]
     )
     expect(report.passed, report.text())
-    await kubernetes.helm("uninstall", own.release.name, "--wait", "--cascade=foreground", f"--timeout={READY_S_MAX}s")
+    await own.release.uninstall()
     await _follow(own, manual.example("Uninstall", "delete pvc"))
     expect(not await kubernetes.list("pvc"), "claims remain after the uninstallation")
     await kubernetes.kubectl("delete", "namespace", _NAMESPACE, "--wait=false")
