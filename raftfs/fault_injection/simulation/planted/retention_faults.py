@@ -46,7 +46,7 @@ def delete_locked_snapshots(machine: StateMachine) -> None:
 
 def expire_versions_in_snapshots(machine: StateMachine) -> None:
     def delete_versions(histories: list[str], selection: Selection) -> Any:
-        override(selection, _snapshots=[])
+        override(selection._protections, _snapshots=[])
         return right(histories, selection)
 
     expirer = machine._handlers[Expire].__self__  # type: ignore[attr-defined]
@@ -56,7 +56,7 @@ def expire_versions_in_snapshots(machine: StateMachine) -> None:
 
 def prune_versions_in_snapshots(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
-        return [] if query == "SELECT revision FROM snapshot" else machine._db.execute(query, *parameters)
+        return machine._db.execute(query.replace("FROM snapshot WHERE", "FROM snapshot WHERE 0 AND"), *parameters)
 
     override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
 
@@ -71,7 +71,11 @@ def never_release_locks(machine: StateMachine) -> None:
 
 
 def prune_ahead_of_keeping_jobs(machine: StateMachine) -> None:
-    override(machine._tracker.jobs, last_prunable_revision=lambda: 2**62, run_oldest=lambda _budget: 0)
+    def execute(query: str, *parameters: Any) -> Any:
+        return machine._db.execute(query.replace("min(first) FROM keeping_job", "NULL"), *parameters)
+
+    override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
+    override(machine._tracker.jobs, run_oldest=lambda _budget: 0)
 
 
 def omit_reference_of_kept_version(machine: StateMachine) -> None:

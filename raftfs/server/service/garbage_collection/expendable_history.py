@@ -27,8 +27,10 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state.bucket_history import Candidate, find_oldest_candidates
 from raftfs.server.state.commands import NominatedVersion, Placement, PruneExpendable
 from raftfs.server.state.history.expendable import count_names, find_expendable_version
+from raftfs.server.state.history.protection import Deletion, Protections
 from raftfs.server.state.storage.released_chunks import ChunkTurnover
 from raftfs.server.state.storage.repacking import count_reclaimable_bytes
+from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 
 _log = logging.getLogger(__name__)
@@ -211,4 +213,5 @@ def _fits_in_command(nominated: NominatedVersion) -> bool:
 
 
 def _select_expendable(db: sqlite3.Connection, batch: list[NominatedVersion]) -> list[NominatedVersion]:
-    return [one for one in batch if find_expendable_version(db, one) is not None]
+    protections = Protections(db, load_meta(db), Deletion.EXPENDABLE)
+    return [one for one in batch if find_expendable_version(db, one, protections) is not None]

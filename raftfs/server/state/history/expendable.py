@@ -18,6 +18,7 @@ from raftfs.server.state.commands import Code, NominatedVersion, PruneExpendable
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.rejections import check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
@@ -25,7 +26,6 @@ from raftfs.server.state.tables.namespace import GONE_INCOMPLETE
 from raftfs.server.state.tables.revision_spans import last_revision_of_command
 from raftfs.server.state.version_tables.history_policies import select_history_policies
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
-from raftfs.server.state.version_tables.retained_versions import retaining_tables
 
 _NAME_AT_SQL: Final = f"""
     SELECT parent, name, inode, rev_from, {INTEGER_MAX}, 0, 0 FROM dirent
@@ -33,8 +33,8 @@ _NAME_AT_SQL: Final = f"""
     SELECT * FROM (SELECT * FROM dirent_past WHERE parent = :parent AND name = :name AND rev_from <= :at
         ORDER BY rev_from DESC LIMIT 1) WHERE rev_to > :at"""
 _VERSION_SQL: Final = f"""
-    SELECT content, size, rev_to FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL
-    SELECT content, size, {INTEGER_MAX} FROM version WHERE inode = :inode AND rev_from = :revision"""
+    SELECT content, size, rev_to, ended_ms FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL
+    SELECT content, size, {INTEGER_MAX}, 0 FROM version WHERE inode = :inode AND rev_from = :revision"""
 
 
 class _Name(NamedTuple):
@@ -55,6 +55,7 @@ class ExpendableVersion(NamedTuple):
 
     content: int
     size: int
+    ended_ms: int
     deleted_names: list[_Name]
 
 
@@ -68,37 +69,36 @@ def is_expendable_bucket(db: sqlite3.Connection, inode: int, revision: int = INT
     return directory.is_directory and buckets.is_history_expendable(metadata)
 
 
-def find_expendable_version(db: sqlite3.Connection, nominated: NominatedVersion) -> ExpendableVersion | None:
-    """Return the version if the nomination is right and nothing keeps it."""
+def find_expendable_version(
+    db: sqlite3.Connection, nominated: NominatedVersion, protections: Protections
+) -> ExpendableVersion | None:
+    """Return the version if the nomination is right and nothing protects it."""
+    found = _verify_nomination(db, nominated)
+    if found is None or protections.is_too_recent(nominated.until, found.ended_ms):
+        return None
+    row = EndedRow(nominated.revision, nominated.until, found.content)
+    return None if protections.keeps(row) else found
+
+
+def _verify_nomination(db: sqlite3.Connection, nominated: NominatedVersion) -> ExpendableVersion | None:
     row = db.execute(_VERSION_SQL, {"inode": nominated.inode, "revision": nominated.revision}).fetchone()
     if row is None:
         return None
-    content, size, rev_to = row
-    if content is None or _is_kept(db, nominated, content):
+    content, size, rev_to, ended_ms = row
+    if content is None:
         return None
     names = _trace_paths(db, nominated)
     if names is None:
         return None
     if rev_to == nominated.until:
-        return ExpendableVersion(content, size, [])
+        return ExpendableVersion(content, size, ended_ms, [])
     if rev_to != INTEGER_MAX:
         return None
     # The row is live. Unless the name that ended is still marked ``gone``, the file was moved or restored.
     ended = [depth for depth, name in enumerate(names) if name.rev_to == nominated.until]
     if len(ended) != 1 or not names[ended[0]].gone:
         return None
-    return ExpendableVersion(content, size, names[ended[0] :])
-
-
-def _is_kept(db: sqlite3.Connection, nominated: NominatedVersion, content: int) -> bool:
-    """Return True if a snapshot, a history policy or a lock has the version, or a keeping job may still copy it."""
-    queries = [
-        "SELECT 1 FROM snapshot WHERE revision >= :revision AND revision < :until",
-        "SELECT 1 FROM keeping_job WHERE first <= :until",
-        *(f"SELECT 1 FROM {table} WHERE content = :content" for table in retaining_tables(db)),
-    ]
-    values = {"revision": nominated.revision, "until": nominated.until, "content": content}
-    return db.execute(f"{' UNION ALL '.join(queries)} LIMIT 1", values).fetchone() is not None
+    return ExpendableVersion(content, size, names[ended[0]].ended_ms, names[ended[0] :])
 
 
 def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[_Name] | None:
@@ -162,9 +162,10 @@ class ExpendablePruner:
 
     def prune(self, command: PruneExpendable) -> Result:
         self._validate(command)
+        protections = Protections(self._db, self._meta, Deletion.EXPENDABLE)
         pruned = 0
         for nominated in command.versions:
-            if (found := find_expendable_version(self._db, nominated)) is not None:
+            if (found := find_expendable_version(self._db, nominated, protections)) is not None:
                 self._delete(nominated, found)
                 pruned += 1
         self._tree.contents.delete_unreferenced(self._meta.rules.prune_rows_max)

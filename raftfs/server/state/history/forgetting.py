@@ -24,10 +24,10 @@ from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
 from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.history.authorship_pruning import keep_author
+from raftfs.server.state.history.protection import Deletion, EndedRow, Protection, Protections
 from raftfs.server.state.queries.path_history import (
     NameBinding,
     PathHistory,
@@ -269,14 +269,16 @@ class VersionForgetter:
         was renamed stays in the new path's history. Return a warning if a snapshot retains a version, else ""."""
         detail = ""
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
+        protections = Protections(self._db, self._meta, Deletion.PERMANENT)
         for span in spans:
             inode, until = span.version.inode, span.end
             restart_revision(self._db, until)
-            snapshot_name = self._find_snapshot_in_range(span.revision, until)
+            row = EndedRow(span.revision, until)
+            protection = protections.find_protection(row)
             # A file that lives on at another path keeps its row; only this path hides it.
             if span.until > span.binding.until and not self._try_archive_removed_file(path, span):
                 add_forgotten_version(self._db, path, span.revision, until)
-            elif until <= by_number and snapshot_name is None:
+            elif until <= by_number and protection is None:
                 # Pruning has passed it, so running reads have had their time. Queue it while its content exists.
                 enqueue_version_for_erasure(self._db, self._meta, span.version, until)
                 self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, span.revision))
@@ -285,23 +287,15 @@ class VersionForgetter:
             else:  # pruning has not reached it yet, or will rescan it when the snapshot is deleted
                 enqueue_version_for_erasure(self._db, self._meta, span.version, until)
                 add_forgotten_version(self._db, path, span.revision, until, inode=inode)
-            if snapshot_name is not None and snapshot_name.startswith(READ_HOLD_PREFIX):
+            if protection is Protection.READ_HOLD:
                 detail = detail or f"revision {span.revision} of {path} will be deleted when active downloads finish"
-            elif snapshot_name is not None:
+            elif protection is Protection.SNAPSHOT:
                 is_named = token_has_role(self._db, self._meta.token, "reader", paths.ROOT)
-                snapshot = f"snapshot {snapshot_name!r}" if is_named else "a snapshot"
+                snapshot = f"snapshot {protections.name_snapshot(row)!r}" if is_named else "a snapshot"
                 detail = (
                     f"revision {span.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
                 )
         return detail
-
-    def _find_snapshot_in_range(self, since: int, until: int) -> str | None:
-        """Return the name of a snapshot of a revision in [since, until), if any."""
-        row = self._db.execute(
-            "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name GLOB ?, name LIMIT 1",
-            (since, until, f"{READ_HOLD_PREFIX}*"),
-        ).fetchone()
-        return None if row is None else row[0]
 
     def _try_archive_removed_file(self, path: str, span: _VersionAtPath) -> bool:
         """Move a deleted file's last version to ``version_past``; otherwise it would stay among the live rows until it

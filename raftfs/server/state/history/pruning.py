@@ -7,8 +7,8 @@ Past rows (old versions and names) are scanned twice, each time in the order of 
   the rest of its revisions is still readable. From the revision ``whole`` on, no row is missing.
 
 Versions with different data are counted separately from those that differ only in metadata, so that frequent metadata
-changes do not push out old contents. Rows that are visible in a snapshot stay, and are rescanned when the snapshot is
-deleted. A forgotten version (see ``forgetting``) is always deleted.
+changes do not push out old contents. Rows that a snapshot or a read hold keeps (see ``protection``) are rescanned when
+it is deleted. A forgotten version (see ``forgetting``) is always deleted.
 
 Removing a directory only ends its name. The rows below it stay live until that name is pruned; then they end too, as of
 the revision of the removal, and are pruned accordingly.
@@ -17,10 +17,8 @@ the revision of the removal, and are pruned accordingly.
 from __future__ import annotations
 
 import sqlite3
-from bisect import bisect_left
 from collections import Counter
 from contextlib import closing
-from typing import NamedTuple
 
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Prune, Result
@@ -28,9 +26,10 @@ from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
 from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, prune_indexes
+from raftfs.server.state.history.protection import Deletion, EndedRow, Protections, read_window_s
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.clock_rewinds import load_clock_rewind
 from raftfs.server.state.tables.contents import ContentRefCounts
@@ -65,18 +64,8 @@ _PastVersion = tuple[int, int, int | None, int]
 """(``rev_from``, ``rev_to``, ``content``, ``size``)"""
 
 
-class _PruneCutoffTimes(NamedTuple):
-    """Two times in ms. History rows that ended by the first are pruned by age; by the second, by version count."""
-
-    age_ms: int
-    count_ms: int
-
-
-def _compute_cutoff_times(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _PruneCutoffTimes:
-    retention_s = load_settings(db, rules)["history_age_s"]
-    # A read at a revision can continue for a while, even if the file changes a hundred times a second.
-    read_s = min(retention_s, rules.history_read_s)
-    return _PruneCutoffTimes(now_ms - retention_s * 1000, now_ms - read_s * 1000)
+def _retention_start_ms(db: sqlite3.Connection, now_ms: int, rules: Rules) -> int:
+    return now_ms - load_settings(db, rules)["history_age_s"] * 1000
 
 
 def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
@@ -92,14 +81,13 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         return True
     if do_kept_versions_need_pruning(db, now_ms, rules) or do_indexes_need_pruning(db):
         return True
-    cutoffs = _compute_cutoff_times(db, now_ms, rules)
     (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
     by_age, by_count = load_cursors(db)
     first = find_next_row(db, by_age)
-    if first is not None and (first.ended_ms <= cutoffs.age_ms or first.rev_to <= oldest):
+    if first is not None and (first.ended_ms <= _retention_start_ms(db, now_ms, rules) or first.rev_to <= oldest):
         return True
     first = find_next_row(db, by_count)
-    return first is not None and first.ended_ms <= cutoffs.count_ms
+    return first is not None and first.ended_ms <= now_ms - 1000 * read_window_s(db, rules)
 
 
 class HistoryPruner:
@@ -120,16 +108,13 @@ class HistoryPruner:
         rules = self._meta.rules
         # Both precede the step, which reads the snapshots, the cursors and the keeping jobs' limit once.
         expired = self._snapshots.delete_expired_snapshots()
-        cutoffs = _compute_cutoff_times(self._db, self._meta.clock_ms, rules)
         kept = self._tracker.prune()
-        step = _PruneStep(self._db, self._meta.format, self._contents, self._quotas, rules)
-        if self._meta.format >= Since.KEPT_VERSIONS:
-            step.last_revision = self._tracker.jobs.last_prunable_revision()
+        step = _PruneStep(self._db, self._meta, self._contents, self._quotas)
         # The steps share one budget, so their order decides what an entry deletes, and is part of the data format.
         step.delete_unreferenced_contents()
         step.prune_removed_subtrees()
-        step.prune_by_age(cutoffs.age_ms)
-        step.prune_by_count(cutoffs.count_ms, load_settings(self._db, rules)["history_versions"])
+        step.prune_by_age(_retention_start_ms(self._db, self._meta.clock_ms, rules))
+        step.prune_by_count(load_settings(self._db, rules)["history_versions"])
         # The remaining steps delete what lies behind the new horizon, and most read it from the table.
         step.save_progress()
         step.prune_revision_spans()
@@ -141,17 +126,19 @@ class HistoryPruner:
 
 
 class _PruneStep:
-    def __init__(
-        self, db: sqlite3.Connection, version: int, contents: ContentRefCounts, quotas: Quotas, rules: Rules
-    ) -> None:
-        self._db, self._version, self._rules = db, version, rules
-        self._contents, self._quotas = contents, quotas
-        self._snapshot_revisions = sorted(row[0] for row in db.execute("SELECT revision FROM snapshot"))
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, quotas: Quotas) -> None:
+        self._db = db
+        self._version = meta.format
+        self._rules = meta.rules
+        self._contents = contents
+        self._quotas = quotas
+        self._by_age = Protections(db, meta, Deletion.AGE)
+        self._by_count = Protections(db, meta, Deletion.COUNT)
+        self._permanent = Protections(db, meta, Deletion.PERMANENT)
         self._oldest_readable, self._oldest_complete = db.execute("SELECT oldest, whole FROM pruning").fetchone()
         self._age_cursor, self._count_cursor = load_cursors(db)
         self._has_forgotten = has_forgotten_rows(db)
         self._rows_searched = 0  # older rows of the same files and names that pruning by count has read
-        self.last_revision = INTEGER_MAX  # rows that ended later must stay for now; see ``keeping_jobs``
         self.rows_done = 0
 
     @property
@@ -210,7 +197,7 @@ class _PruneStep:
                 self._db.execute("DELETE FROM directory_gone WHERE inode = ?", (parent,))
             for name, inode, rev_from in children:
                 self._db.execute("DELETE FROM dirent WHERE parent = ? AND name = ?", (parent, name))
-                if self._is_range_in_any_snapshot(rev_from, rev_to):
+                if self._by_age.keeps(EndedRow(rev_from, rev_to)):
                     row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
                     self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
                 self._retire_removed_inode(inode, rev_to, ended_ms)
@@ -221,7 +208,7 @@ class _PruneStep:
         if not self._remaining_row_budget:
             return
         for past, cursor in read_rows_after(self._db, self._age_cursor, self._remaining_row_budget):
-            is_retained = past.ended_ms > cutoff_ms or past.rev_to > self.last_revision
+            is_retained = past.ended_ms > cutoff_ms or self._by_age.is_too_recent(past.rev_to, past.ended_ms)
             # A row that ended before the horizon is unreadable whatever its age, as after its snapshot was deleted.
             if is_retained and past.rev_to > self._oldest_readable:
                 break
@@ -231,12 +218,12 @@ class _PruneStep:
             self._oldest_complete = max(self._oldest_complete, self._oldest_readable)
             self.rows_done += 1
 
-    def prune_by_count(self, cutoff_ms: int, versions: int) -> None:
-        """Keep at most ``versions`` old versions of each file or name that was superseded by ``cutoff_ms``."""
+    def prune_by_count(self, versions: int) -> None:
+        """Keep at most ``versions`` old versions of each file or name, apart from the recent ones."""
         if not self._remaining_row_budget:
             return
         for past, cursor in read_rows_after(self._db, self._count_cursor, self._remaining_row_budget):
-            if past.ended_ms > cutoff_ms or past.rev_to > self.last_revision:
+            if self._by_count.is_too_recent(past.rev_to, past.ended_ms):
                 break
             if past.name is None:
                 if not self._drop_if_forgotten(past):
@@ -248,13 +235,9 @@ class _PruneStep:
             if self._version >= Since.BOUNDED_STEPS and self._rows_searched >= self._rules.undelete_rows_max:
                 break
 
-    def _is_range_in_any_snapshot(self, rev_from: int, rev_to: int) -> bool:
-        at = bisect_left(self._snapshot_revisions, rev_from)
-        return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
-
     def _prune_expired_row(self, past: PastRow) -> None:
         """Delete an old version or name that is past its retention, unless a snapshot includes it."""
-        is_retained = self._is_range_in_any_snapshot(past.rev_from, past.rev_to)
+        is_retained = self._by_age.keeps(EndedRow(past.rev_from, past.rev_to))
         if past.name is None:
             if not is_retained:
                 self._drop_version(past.inode, past.rev_from, past.content)
@@ -273,7 +256,7 @@ class _PruneStep:
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
         # The reference to the content either moves with the row or is released.
-        if self._is_range_in_any_snapshot(last.rev_from, rev_to):
+        if self._by_age.keeps(EndedRow(last.rev_from, rev_to)):
             self._db.execute(
                 "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*last, rev_to, ended_ms)
             )
@@ -290,7 +273,7 @@ class _PruneStep:
     def _drop_if_forgotten(self, past: PastRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
-        if not self._has_forgotten or self._is_range_in_any_snapshot(past.rev_from, past.rev_to):
+        if not self._has_forgotten or self._permanent.keeps(EndedRow(past.rev_from, past.rev_to)):
             return False
         if not pop_pending_deletion(self._db, past.inode, past.rev_from):
             return False
@@ -318,7 +301,7 @@ class _PruneStep:
             self._rows_searched += len(rows)
             beyond = _excess_versions(rows, versions, following)
         for rev_from, rev_to, content, _ in beyond:
-            if not self._is_range_in_any_snapshot(rev_from, rev_to):
+            if not self._by_count.keeps(EndedRow(rev_from, rev_to)):
                 self._drop_version(newest.inode, rev_from, content)
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
@@ -329,7 +312,7 @@ class _PruneStep:
         if row is None:
             return
         inode, rev_from, rev_to, ended_ms, gone = row
-        if inode == PRUNED_INODE or self._is_range_in_any_snapshot(rev_from, rev_to):
+        if inode == PRUNED_INODE or self._by_count.keeps(EndedRow(rev_from, rev_to)):
             return
         if gone:
             if namespace.current_version(self._db, inode).is_directory:
@@ -338,7 +321,7 @@ class _PruneStep:
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
             for version in older.fetchall():
                 self._rows_searched += 1
-                if not self._is_range_in_any_snapshot(version[0], version[1]):
+                if not self._by_count.keeps(EndedRow(version[0], version[1])):
                     self._drop_version(inode, version[0], version[2])
         # These revisions stay readable. Without a tombstone, a read would report that the file did not exist then.
         self._write_pruned_tombstone(newest, rev_from, rev_to, ended_ms)
@@ -382,7 +365,7 @@ class _PruneStep:
             " ORDER BY rev_from DESC LIMIT 1",
             (*key, rev_from),
         ).fetchone()
-        if before is not None and before[1] == PRUNED_INODE and not self._is_range_in_any_snapshot(before[0], rev_to):
+        if before is not None and before[1] == PRUNED_INODE and not self._by_count.keeps(EndedRow(before[0], rev_to)):
             self._db.execute(
                 "UPDATE dirent_past SET rev_to = ?, ended_ms = ? WHERE parent = ? AND name = ? AND rev_from = ?",
                 (rev_to, ended_ms, *key, before[0]),

@@ -7,7 +7,6 @@ they changed for a released format, members would diverge.
 from __future__ import annotations
 
 import sqlite3
-from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple
@@ -16,6 +15,7 @@ from raftfs.common import paths
 from raftfs.common.buckets import VERSIONING_KEY
 from raftfs.common.lifecycle_rules import end_of_age_ms, matches
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
+from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.queries.path_history import (
@@ -63,7 +63,7 @@ class Selection:
         self._history = PathHistory(db, meta.revision)
         self.has_locks = has_locked_versions(db)
         self.has_kept_versions = self._history.has_kept_versions
-        self._snapshots = [revision for (revision,) in db.execute("SELECT revision FROM snapshot ORDER BY revision")]
+        self._protections = Protections(db, meta, Deletion.LIFECYCLE)
         stored = load_standby_marker(db)
         # The marker of a standby whose paths are read-only, and the last revision that a replicator wrote.
         self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
@@ -219,8 +219,7 @@ class Selection:
 
     def _is_in_snapshot(self, span: VersionSpan) -> bool:
         assert span.until is not None, "it is noncurrent"
-        at = bisect_left(self._snapshots, span.revision)
-        return at < len(self._snapshots) and self._snapshots[at] < span.until
+        return self._protections.keeps(EndedRow(span.revision, span.until))
 
     def _find_end_of_row(self, span: VersionSpan) -> int | None:
         """Return the revision at which the version's row has ended: INTEGER_MAX if it is live, None if it is pruned."""

@@ -60,11 +60,6 @@ class KeepingJobs:
             done += self._run(KeepingJob._make(row), budget - done)
         return done
 
-    def last_prunable_revision(self) -> int:
-        """Return the last revision whose ended rows no job needs."""
-        (first,) = self._db.execute("SELECT min(first) FROM keeping_job").fetchone()
-        return INTEGER_MAX if first is None else int(first) - 1
-
     def _run(self, job: KeepingJob, budget: int) -> int:
         history = PathHistory(self._db, self._meta.revision)
         passed_per_row = self._meta.rules.keeping_passed_rows  # rows that are only read cost less

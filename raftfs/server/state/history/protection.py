@@ -1,0 +1,148 @@
+"""What protects a past version from deletion. Every way of deleting asks here, and ``RESPECTED`` has their differences.
+
+The results decide what log entries do, so a cell of that table can only change with a new data format.
+"""
+
+from __future__ import annotations
+
+import math
+import sqlite3
+from bisect import bisect_left
+from collections.abc import Mapping
+from enum import Enum, auto
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.tables.settings import load_settings
+from raftfs.server.state.version_tables.retained_versions import retaining_tables
+
+
+class Deletion(Enum):
+    AGE = auto()  # ordinary pruning, by ``history_age_s``
+    COUNT = auto()  # ordinary pruning, by ``history_versions``
+    LIFECYCLE = auto()
+    EXPENDABLE = auto()
+    PERMANENT = auto()  # ``Forget``, which erasure follows
+
+
+class Protection(Enum):
+    SNAPSHOT = auto()
+    READ_HOLD = auto()
+    RETAINED_COPY = auto()  # an object lock or a history policy has its own reference to the data
+    KEEPING_JOB = auto()  # a history policy may still have to copy the version
+    READ_WINDOW = auto()  # the version has just ended, and may have readers without a hold
+
+
+ALWAYS: Final = 0
+NEVER: Final = INTEGER_MAX
+
+_ORDINARY: Final = {
+    Protection.SNAPSHOT: ALWAYS,
+    Protection.READ_HOLD: ALWAYS,
+    Protection.RETAINED_COPY: NEVER,  # the copy outlasts the row in the history
+    Protection.KEEPING_JOB: Since.KEPT_VERSIONS,
+    Protection.READ_WINDOW: ALWAYS,
+}
+RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
+    Deletion.AGE: _ORDINARY,
+    Deletion.COUNT: _ORDINARY,
+    # The version is hidden at once, and pruning by count deletes its row.
+    Deletion.PERMANENT: _ORDINARY,
+    Deletion.LIFECYCLE: {
+        Protection.SNAPSHOT: ALWAYS,
+        Protection.READ_HOLD: ALWAYS,
+        Protection.RETAINED_COPY: NEVER,  # a rule deletes the copy too; a locked version is never due
+        Protection.KEEPING_JOB: NEVER,  # likewise
+        Protection.READ_WINDOW: NEVER,
+    },
+    Deletion.EXPENDABLE: {
+        Protection.SNAPSHOT: ALWAYS,
+        Protection.READ_HOLD: ALWAYS,
+        Protection.RETAINED_COPY: ALWAYS,  # deleting the row would free no space
+        Protection.KEEPING_JOB: ALWAYS,
+        Protection.READ_WINDOW: NEVER,  # the leader applies ``read_window_s`` to its nominations
+    },
+}
+"""The first data format in which each way of deleting respects each protection."""
+
+
+class EndedRow(NamedTuple):
+    """A version or a name that was visible at the revisions [``rev_from``, ``rev_to``). ``content``: only of a file's
+    version."""
+
+    rev_from: int
+    rev_to: int
+    content: int | None = None
+
+
+def read_window_s(db: sqlite3.Connection, rules: Rules, *, chunk_grace_s: float = math.inf) -> float:
+    """Return how long a version stays readable after its end, even if the file changes a hundred times a second.
+
+    Only expendable history passes ``chunk_grace_s``, and only if writes would otherwise fail. By default that period is
+    longer than the window. An operator who has lowered it has asked for space to be freed that quickly."""
+    return min(load_settings(db, rules)["history_age_s"], rules.history_read_s, chunk_grace_s)
+
+
+class Protections:
+    """The protections against one way of deleting. Valid until a snapshot, a keeping job or a setting changes."""
+
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, deletion: Deletion) -> None:
+        self._db = db
+        self._meta = meta
+        self._respected = {one for one in Protection if meta.format >= RESPECTED[deletion][one]}
+
+    def is_too_recent(self, rev_to: int, ended_ms: int) -> bool:
+        """Return True if a row must stay for now, and so must all rows that ended later."""
+        if Protection.KEEPING_JOB in self._respected and rev_to >= self._first_revision_of_jobs:
+            return True
+        return Protection.READ_WINDOW in self._respected and ended_ms > self._window_start_ms
+
+    def find_protection(self, row: EndedRow) -> Protection | None:
+        """Return what keeps a row regardless of its age, if anything does."""
+        if Protection.SNAPSHOT in self._respected and _in_range(self._snapshots, row):
+            return Protection.SNAPSHOT
+        if Protection.READ_HOLD in self._respected and _in_range(self._holds, row):
+            return Protection.READ_HOLD
+        if Protection.RETAINED_COPY in self._respected and self._has_retained_copy(row):
+            return Protection.RETAINED_COPY
+        return None
+
+    def keeps(self, row: EndedRow) -> bool:
+        return self.find_protection(row) is not None
+
+    def name_snapshot(self, row: EndedRow) -> str:
+        """Return the name of a snapshot that keeps the row. There must be one."""
+        return min(name for _, name in _in_range(self._snapshots, row))
+
+    def _has_retained_copy(self, row: EndedRow) -> bool:
+        queries = [f"SELECT 1 FROM {table} WHERE content = ? LIMIT 1" for table in retaining_tables(self._db)]
+        return any(self._db.execute(query, (row.content,)).fetchone() for query in queries)
+
+    @cached_property
+    def _window_start_ms(self) -> int:
+        return self._meta.clock_ms - round(1000 * read_window_s(self._db, self._meta.rules))
+
+    @cached_property
+    def _first_revision_of_jobs(self) -> int:
+        (first,) = self._db.execute("SELECT min(first) FROM keeping_job").fetchone()
+        return INTEGER_MAX if first is None else int(first)
+
+    @cached_property
+    def _snapshots(self) -> list[tuple[int, str]]:
+        query = "SELECT revision, name FROM snapshot WHERE name NOT GLOB ? ORDER BY revision, name"
+        return self._db.execute(query, (f"{READ_HOLD_PREFIX}*",)).fetchall()
+
+    @cached_property
+    def _holds(self) -> list[tuple[int, str]]:
+        query = "SELECT revision, name FROM snapshot WHERE name GLOB ? ORDER BY revision, name"
+        return self._db.execute(query, (f"{READ_HOLD_PREFIX}*",)).fetchall()
+
+
+def _in_range(by_revision: list[tuple[int, str]], row: EndedRow) -> list[tuple[int, str]]:
+    start = bisect_left(by_revision, (row.rev_from, ""))
+    stop = bisect_left(by_revision, (row.rev_to, ""))
+    return by_revision[start:stop]
