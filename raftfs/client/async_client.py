@@ -232,7 +232,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         local = remote_spellings.require_local_destination(local)
         target = LocalTarget(local, paths.normalize(remote), Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
-        return await download_tree(self, target, progress, concurrency, consistency, revision)
+        with self._new_holds() as holds:
+            return await download_tree(self, target, progress, concurrency, consistency, revision, holds)
 
 
 def _open_upload_source(local: StrPath, remote: str) -> Body:

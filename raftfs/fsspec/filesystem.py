@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import io
 import os
+import posixpath
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime
@@ -35,6 +36,7 @@ from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.connections import Connection
 from raftfs.client.finalizers import Finalizer
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.client.local import durability, modes, stored_links
 from raftfs.client.options import Options
@@ -229,6 +231,22 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             options.pop(name, None)
         return view
 
+    def _hold_sources(self, sources: Any) -> ReadHolds:
+        """Hold what a view reads from these paths or patterns, if it reads at a fixed revision."""
+        holds = self.client._new_holds()
+        revision = self._view_read_options["revision"]
+        if revision is None or isinstance(sources, Iterator):  # the call itself must consume an iterator
+            return holds
+        tops = set()
+        for source in [sources] if isinstance(sources, (str, os.PathLike)) else sources:
+            top = self._strip_protocol(source)
+            while has_magic(top):
+                top = posixpath.dirname(top)
+            with contextlib.suppress(InvalidPath):  # reading it reports that
+                tops.add(paths.normalize(top))
+        holds.add_all(tops, revision)
+        return holds
+
     # Point-in-time reads
 
     async def find_revision(
@@ -343,14 +361,17 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             name = "" if info["name"] == path else info["name"].rpartition("/")[2]
             (dirs if info["type"] == "directory" else files)[name] = info
         step: Any = (path, dirs, files) if detail else (path, list(dirs), list(files))
-        if topdown:
-            yield step
-        if maxdepth is None or maxdepth > 1:
-            below = None if maxdepth is None else maxdepth - 1
-            for name in step[1]:  # the caller may have removed names from this list
-                inner = f"{path.rstrip('/')}/{name}"
-                async for deeper in self._walk(inner, below, topdown, on_error, detail=detail, **read):
-                    yield deeper
+        with self.client._new_holds() as holds:
+            if dirs:
+                holds.add(path, read["revision"])
+            if topdown:
+                yield step
+            if maxdepth is None or maxdepth > 1:
+                below = None if maxdepth is None else maxdepth - 1
+                for name in step[1]:  # the caller may have removed names from this list
+                    inner = f"{path.rstrip('/')}/{name}"
+                    async for deeper in self._walk(inner, below, topdown, on_error, detail=detail, **read):
+                        yield deeper
         if not topdown:
             yield step
 
@@ -403,11 +424,13 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self, path: str, globs: Iterable[str | None], read: dict[str, Any]
     ) -> AsyncIterator[Entry]:
         """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
-        for glob in globs:
-            async for page in iter_pages(self.client, path, recursive=True, glob=glob, **read):
-                for entry in page.entries:
-                    yield entry
-                read = read | {"revision": page.revision}
+        with self.client._new_holds() as holds:
+            for glob in globs:
+                async for page in iter_pages(self.client, path, recursive=True, glob=glob, **read):
+                    for entry in page.entries:
+                        yield entry
+                    read = read | {"revision": page.revision}
+                    holds.add(path, page.revision)
 
     # Reading
 
@@ -415,7 +438,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self, path: Any, recursive: bool = False, on_error: str = "raise", batch_size: int | None = None, **options: Any
     ) -> Any:
         view = await self._view_for_reading(options)
-        return await super(RaftfsFileSystem, view)._cat(path, recursive, on_error, batch_size, **options)
+        with view._hold_sources(path):
+            return await super(RaftfsFileSystem, view)._cat(path, recursive, on_error, batch_size, **options)
 
     async def _get(
         self,
@@ -427,7 +451,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         **options: Any,
     ) -> Any:
         view = await self._view_for_reading(options)
-        return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
+        with view._hold_sources(rpath):
+            return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
     async def _cat_file(
         self, path: str, start: int | None = None, end: int | None = None, revision: StoreRevision | None = None,

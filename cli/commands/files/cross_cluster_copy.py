@@ -30,16 +30,18 @@ async def copy_between_clusters(
             stop = min(start + limits.CHUNK_BYTES, file.size)
             yield await origin.read(file.path, start=start, stop=stop, revision=revision)
 
-    for entry, (_, target) in zip(entries, plan, strict=True):
-        if entry.type == "directory":
-            await origin.sync.copy(entry.path, target, to=destination, revision=revision)
-            yield await destination.stat(target)
-        else:
-            yield await destination.write(
-                target,
-                read(entry),
-                content_type=entry.content_type,
-                metadata=entry.metadata,
-                if_absent=not replace,
-                parents=True,
-            )
+    with origin._new_holds() as holds:
+        holds.add_all([entry.path for entry in entries], revision)
+        for entry, (_, target) in zip(entries, plan, strict=True):
+            if entry.type == "directory":
+                await origin.sync.copy(entry.path, target, to=destination, revision=revision)
+                yield await destination.stat(target)
+            else:
+                yield await destination.write(
+                    target,
+                    read(entry),
+                    content_type=entry.content_type,
+                    metadata=entry.metadata,
+                    if_absent=not replace,
+                    parents=True,
+                )

@@ -272,9 +272,11 @@ def get(
                 omissions.add(entry.path, error)
         targets.reject_duplicate_targets(local for _, local in plan)
         fetched = []
-        for entry, local in plan:
-            with omissions.if_download_fails(entry.path) if len(found) > 1 else contextlib.nullcontext():
-                fetched.append(await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions))
+        with client._new_holds() as holds:
+            holds.add_all([entry.path for entry, _ in plan], options.get("revision"))
+            for entry, local in plan:
+                with omissions.if_download_fails(entry.path) if len(found) > 1 else contextlib.nullcontext():
+                    fetched.append(await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions))
         return fetched
 
     with reporting_omissions() as omissions:
@@ -340,8 +342,11 @@ def cat(
 def _download_to_stdout(sources: list[str], quiet: bool) -> None:
     async def fetch(client: AsyncClient) -> None:
         options = connection.read_option_kwargs()
-        for source in await store_paths.expand_globs(client, sources, **options):
-            await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
+        found = await store_paths.expand_globs(client, sources, **options)
+        with client._new_holds() as holds:
+            holds.add_all(found, options.get("revision"))
+            for source in found:
+                await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
 
     with output.exit_on_broken_pipe(), open_progress_meter("fetched", quiet=quiet, to_stdout=True) as meter:
         connection.run_with_client(fetch)

@@ -10,6 +10,7 @@ from typing import ClassVar, Self
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.channel import Channel, Profile
 from raftfs.client.http.credentials import Credentials
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_response, read_response_as_model
 from raftfs.client.http.session_keeper import SessionKeeper
@@ -51,6 +52,10 @@ class BaseClientMixin(Configured):
 
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
+
+    def _new_holds(self) -> ReadHolds:
+        """Return the holds for a reader that sends several requests at one revision."""
+        return ReadHolds(self._transport)
 
     async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
         await wait_for_callbacks()

@@ -25,7 +25,6 @@ from raftfs.client.api.file_objects.open_options import (
     check_write_options,
     select_options,
 )
-from raftfs.client.api.file_objects.read_holds import ReadHolds
 from raftfs.client.api.file_objects.readers import AsyncReader, AsyncTextReader
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
@@ -644,10 +643,6 @@ class FileOperationsMixin(ListingMixin):
 
     open = extended_method(_open)
 
-    @cached_property
-    def _read_holds(self) -> ReadHolds:
-        return ReadHolds(self._transport)
-
     async def _reader_for(self, path: StorePath, options: dict[str, Any]) -> AsyncReader:
         """Go through the earlier method if it takes these options, because a subclass may have overridden it."""
         start = self._start_reading if options else self.open_reader
@@ -690,7 +685,7 @@ class FileOperationsMixin(ListingMixin):
             pinned = await pin_file_version(self._transport, path, query, timeout)
         if start > pinned.size:
             raise RangeNotSatisfiable(f"start {start} is outside {path}, which has {pinned.size} bytes")
-        reader = AsyncReader(self._transport, pinned, self._read_holds)
+        reader = AsyncReader(self._transport, pinned)
         if stop is not None:
             reader.size = min(reader.size, stop)
         await reader.seek(start)

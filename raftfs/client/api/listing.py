@@ -306,14 +306,16 @@ class ListingMixin(BaseClientMixin):
             page = await self.list_page(top, limit=1, consistency=consistency)
             revision = page.revision
         pending = [top]
-        while pending:
-            directory = pending.pop()
-            directories: builtins.list[str] = []
-            files: builtins.list[str] = []
-            async for entry in self.list(directory, consistency=consistency, revision=revision):
-                (directories if entry.type == "directory" else files).append(entry.name)
-            yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
-            pending += [paths.join(directory, name) for name in reversed(directories)]
+        with self._new_holds() as holds:
+            holds.add(top, revision)
+            while pending:
+                directory = pending.pop()
+                directories: builtins.list[str] = []
+                files: builtins.list[str] = []
+                async for entry in self.list(directory, consistency=consistency, revision=revision):
+                    (directories if entry.type == "directory" else files).append(entry.name)
+                yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
+                pending += [paths.join(directory, name) for name in reversed(directories)]
 
     @earlier_name
     async def _export_page(
@@ -365,14 +367,17 @@ class ListingMixin(BaseClientMixin):
 
         async def pages() -> AsyncGenerator[builtins.list[TreePage], None]:
             body, url = await fetch_page(None)
-            while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
-                next_page = asyncio.create_task(fetch_page(cursor))
-                try:
-                    yield [await to_thread(export_pages.decode_page, body, url)]
-                    body, url = await next_page
-                finally:
-                    next_page.cancel()
-                    await asyncio.gather(next_page, return_exceptions=True)
+            with self._new_holds() as holds:
+                while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
+                    next_page = asyncio.create_task(fetch_page(cursor))
+                    try:
+                        page = await to_thread(export_pages.decode_page, body, url)
+                        holds.add(path, page.revision)
+                        yield [page]
+                        body, url = await next_page
+                    finally:
+                        next_page.cancel()
+                        await asyncio.gather(next_page, return_exceptions=True)
             yield [await to_thread(export_pages.decode_page, body, url)]
 
         return BatchIterator(pages())
@@ -383,13 +388,14 @@ class ListingMixin(BaseClientMixin):
 
 
 async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
-    cursor: str | None = None
-    while True:
-        page = await calls.list_page(path, cursor=cursor, **options)
-        yield page
-        cursor = page.next
-        if cursor is None:
-            return
+    """Yield the pages of a listing, and hold its revision until the last one has arrived."""
+    page = await calls.list_page(path, cursor=None, **options)
+    with calls._new_holds() as holds:
+        while page.next is not None:
+            holds.add(path, page.revision)
+            yield page
+            page = await calls.list_page(path, cursor=page.next, **options)
+    yield page
 
 
 def _build_export_request(

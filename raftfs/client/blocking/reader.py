@@ -68,7 +68,7 @@ class RawReader(io.RawIOBase):
         """Continue with new connections, as a forked child must."""
 
         async def reopen() -> AsyncReader:
-            return AsyncReader(runtime.client._transport, self._reader._pinned, runtime.client._read_holds)
+            return AsyncReader(runtime.client._transport, self._reader._pinned)
 
         reader = runtime.thread.run(reopen())
         reader.size = self._reader.size

@@ -20,6 +20,7 @@ from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.connection_limit import ConnectionLimiter
 from raftfs.client.http.encoding import file_url_path
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import UNAVAILABLE_REASON, CallDeadline
 from raftfs.client.http.transport import Transport
@@ -43,6 +44,7 @@ _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})
 _OK_OR_PARTIAL = frozenset({200, 206})
 _SILENCE_FRACTION = 1 / 3  # of a call's timeout
+_HOLD_DELAY_S = 5.0  # longer than for other readers, because only an interrupted download needs its hold
 _MODE_HEADER = istr(f"Raftfs-Meta-{MODE}")
 
 
@@ -96,7 +98,9 @@ class Download:
     async def chunks(self) -> AsyncGenerator[bytes, None]:
         """Yield the data. Raises request errors, and Unavailable after too many attempts without progress."""
         failures = 0
+        holds = ReadHolds(self._transport, delay_s=_HOLD_DELAY_S)
         try:
+            holds.add_url_path(self.pinned.target, self.pinned.revision)
             if self._needs_permit:
                 await self._acquire_connection_permit()
             while self._position < self.stop:
@@ -111,6 +115,7 @@ class Download:
                     raise BadAnswer(f"the response for {self.pinned.target} is longer than its headers declared")
                 yield piece
         finally:
+            holds.release()
             await self.aclose()
 
     async def zero_copy_parts(self) -> AsyncGenerator[bytes | SocketPart, None]:

@@ -31,6 +31,7 @@ from raftfs.client.api.transfer import OnError, SyncSummary
 from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.local import durability, stored_links, symlinks, temporary_files
 from raftfs.client.local import names as local_names
 from raftfs.client.local.filters import ExcludeRules
@@ -225,9 +226,10 @@ async def list_remote_tree(
     revision: StoreRevision | None = None,
     excluded: ExcludeRules | None = None,
     omissions: Omissions | None = None,
+    holds: ReadHolds | None = None,
 ) -> tuple[RemoteEntries, StoreRevision]:
     """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound, and
-    Pruned for a pruned file unless there are ``omissions`` to add it to."""
+    Pruned for a pruned file unless there are ``omissions`` to add it to. ``holds`` keep the listed tree readable."""
     found: RemoteEntries = {}
     pruned_files: list[str] = []
     listed_revision = StoreRevision(0)
@@ -235,6 +237,8 @@ async def list_remote_tree(
         async with aclosing(client.export_pages(top, revision=revision, skip_pruned=omissions is not None)) as pages:
             async for page in pages:
                 listed_revision = page.revision
+                if holds is not None:
+                    holds.add(top, listed_revision)
                 pruned_files += [paths.relative_to(one.path, top) for one in page.pruned if one.type == "file"]
                 for entry in page.entries:
                     name = paths.relative_to(entry.path, top)
@@ -498,11 +502,11 @@ async def remove_type_conflicts(client: StoreCalls, plan: OneWaySyncPlan, stored
 
 
 async def sync_from_store(
-    client: FileTransferMixin, top: str, local: Path, options: SyncOptions, omissions: Omissions
+    client: FileTransferMixin, top: str, local: Path, options: SyncOptions, omissions: Omissions, holds: ReadHolds
 ) -> SyncSummary:
     excluded = options.excluded.with_priority_patterns(temporary_files.internal_exclude_patterns(local))
     listed, revision = await list_remote_tree(
-        client, top, revision=options.revision, excluded=excluded, omissions=omissions
+        client, top, revision=options.revision, excluded=excluded, omissions=omissions, holds=holds
     )
     is_source_readable = not omissions.errors
     target = LocalTarget(local, top, omissions)

@@ -103,7 +103,10 @@ class Sync(Namespace[C]):
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
         omissions = Omissions(on_error)
-        summary = await local_sync.sync_from_store(self._client, paths.normalize(remote), local, options, omissions)
+        with self._client._new_holds() as holds:
+            summary = await local_sync.sync_from_store(
+                self._client, paths.normalize(remote), local, options, omissions, holds
+            )
         omissions.raise_unless_reported()
         return summary
 
@@ -220,4 +223,6 @@ class Snapshots(SnapshotCatalog[C]):
 
         if (resolved := await self._client._resolve_revision(revision, at)) is None:
             raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")
-        return await restore(self._client, paths.normalize(path), resolved, dry_run=dry_run)
+        with self._client._new_holds() as holds:
+            holds.add(path, resolved)
+            return await restore(self._client, paths.normalize(path), resolved, dry_run=dry_run)

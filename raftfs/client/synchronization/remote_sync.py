@@ -21,6 +21,7 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.api.transfers.tree_upload import create_directories
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.http.routing.endpoints import LEADER_REQUEST
 from raftfs.client.local.modes import metadata_for_directory_copy
@@ -133,6 +134,10 @@ class _RemoteSyncRun:
         self._target_revision = StoreRevision(0)
 
     async def run(self) -> SyncSummary:
+        with self._client._new_holds() as source_holds, self._target_client._new_holds() as target_holds:
+            return await self._run(source_holds, target_holds)
+
+    async def _run(self, source_holds: ReadHolds, target_holds: ReadHolds) -> SyncSummary:
         is_compared, options = self._since is not None, self._options
         self._source_entries, self._revision = await list_remote_tree(
             self._client,
@@ -141,11 +146,14 @@ class _RemoteSyncRun:
             revision=options.revision,
             excluded=options.excluded,
             omissions=self._omissions,
+            holds=source_holds,
         )
         is_readable = not self._omissions.errors
         self._target_entries, self._target_revision = await list_remote_tree(
             self._target_client, self._target, missing_ok=True, revision=self._since, omissions=self._omissions
         )
+        if self._target_client is not self._client and self._target_entries:  # delta copies reuse their chunks
+            target_holds.add(self._target, self._target_revision)
         target = is_directory_by_path(self._target_entries)
         source, hidden = is_directory_by_path(self._source_entries), self._options.excluded.find_excluded(target)
         plan = plan_from_path_differences(source, target, hidden=hidden)

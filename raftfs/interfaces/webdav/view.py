@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 
 from raftfs.client import AsyncClient
+from raftfs.client.api.listing import iter_pages
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import Entry
 
@@ -18,9 +19,5 @@ async def stat_or_none(store: AsyncClient, path: str) -> Entry | None:
 
 async def list_pages(store: AsyncClient, path: str, *, recursive: bool = False) -> AsyncGenerator[list[Entry], None]:
     """Yield a directory's entries, or with ``recursive`` all its descendants, page by page at one revision."""
-    page = await store.list_page(path, recursive=recursive)
-    while True:
+    async for page in iter_pages(store, path, recursive=recursive):
         yield page.entries
-        if page.next is None:
-            return
-        page = await store.list_page(path, recursive=recursive, cursor=page.next)

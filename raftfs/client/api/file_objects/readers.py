@@ -15,8 +15,8 @@ from typing import AnyStr, Generic, Self
 from raftfs import limits
 from raftfs.client.api.file_objects.open_files import OpenFile
 from raftfs.client.api.file_objects.read_buffer import ReadBuffer
-from raftfs.client.api.file_objects.read_holds import ReadHolds
 from raftfs.client.http.download import Download, PinnedVersion
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.transport import Transport
 
 _READAHEAD_GROWTH = 4  # factor by which the request size grows during sequential reads
@@ -27,7 +27,7 @@ class AsyncReader(OpenFile):
     """A file opened for reading bytes. ``async for`` iterates over its lines. A call that is cancelled or fails loses
     no data: the next one starts at the same position."""
 
-    def __init__(self, transport: Transport, pinned: PinnedVersion, holds: ReadHolds) -> None:
+    def __init__(self, transport: Transport, pinned: PinnedVersion) -> None:
         self._transport = transport
         self._pinned = pinned
         self._buffer = ReadBuffer(b"\n")
@@ -39,8 +39,8 @@ class AsyncReader(OpenFile):
         self.revision = pinned.revision
         """The revision of the store at which the file is read."""
         self.closed = False
-        self._holds = holds
-        holds.add(self, pinned)
+        self._holds = ReadHolds(transport)
+        self._hold_version()
 
     def __repr__(self) -> str:
         state = "closed" if self.closed else f"at byte {self.tell()} of {self.size}"
@@ -79,11 +79,14 @@ class AsyncReader(OpenFile):
             raise StopAsyncIteration
         return line
 
+    def _hold_version(self) -> None:
+        self._holds.add_url_path(self._pinned.target, self._pinned.revision)
+
     async def _receive(self, wanted: int) -> bytes:
         while self._buffer_end < self.size:
             self._check_open()
             if self._download is None:
-                self._holds.start_renewing()  # this may be another event loop than the one that opened the file
+                self._hold_version()  # this may be another event loop than the one that opened the file
                 stop = min(self.size, self._buffer_end + max(wanted, self._readahead))
                 self._download = Download(self._transport, self._pinned, self._buffer_end, stop).chunks()
             if piece := await anext(self._download, None):
@@ -125,7 +128,7 @@ class AsyncReader(OpenFile):
     async def close(self) -> None:
         """Close the file, and its connection if one is in use."""
         self.closed = True
-        self._holds.remove(self)
+        self._holds.release()
         await self._restart_at(self.tell())
 
     def _check_open(self) -> None:

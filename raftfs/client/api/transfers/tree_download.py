@@ -14,6 +14,7 @@ from raftfs.client.api.omissions import Omissions
 from raftfs.client.api.transfer import TreeSummary, for_each
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.links import fetch_link_target
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import durability, modes, stored_links, temporary_files
 from raftfs.client.local.files import MayReplace
@@ -145,6 +146,7 @@ async def download_tree(
     concurrency: int,
     consistency: Consistency,
     revision: StoreRevision | None,
+    holds: ReadHolds,
 ) -> TreeSummary:
     """Implement ``get_tree``."""
     top = target.top
@@ -159,6 +161,7 @@ async def download_tree(
                     omissions.add_pruned(pruned.path, page.revision)
             entries |= {paths.relative_to(entry.path, top): entry for entry in page.entries}
             revision = page.revision
+            holds.add(top, revision)
     await target.omit_colliding_names(await target.try_each(entries, target.path_of))
     await target.create_top(client, consistency=consistency, revision=revision)
     await target.create_directories(entries)

@@ -17,6 +17,7 @@ from raftfs import limits
 from raftfs.client.api import transfer
 from raftfs.client.api.history import History
 from raftfs.client.api.store import StoreCalls
+from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote_tree
 from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
@@ -31,8 +32,9 @@ if TYPE_CHECKING:
 
 
 class SyncRecordValidator:
-    def __init__(self, client: StoreCalls, local: Path, top: str, concurrency: int) -> None:
+    def __init__(self, client: StoreCalls, local: Path, top: str, concurrency: int, holds: ReadHolds) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
+        self._holds = holds  # of the run, which downloads at the revision of the listing
 
     async def list_and_validate(self, record: SyncRecord) -> RemoteEntries:
         """List the remote directory, and move the record's bookmark to that listing. Files that the store's history
@@ -42,7 +44,9 @@ class SyncRecordValidator:
         except Diverged:
             record.reset(has_diverged=True)
             now = await History(self._client).bookmark()
-        stored, _ = await list_remote_tree(self._client, self._top, missing_ok=True, revision=now.revision)
+        stored, _ = await list_remote_tree(
+            self._client, self._top, missing_ok=True, revision=now.revision, holds=self._holds
+        )
         confirmed = 0 if record.timeline is None else record.revision
         unconfirmed = {name: known for name, known in record.files.items() if known.revision > confirmed}
         await self._forget_rolled_back_versions(record, unconfirmed, stored, now)

@@ -48,8 +48,9 @@ async def sync_two_way(
     with (
         locked_state_file("syncs", cluster_id, top, real_path) as state,
         deferring_local_errors(on_error) as report_error,
+        client._new_holds() as holds,
     ):
-        validator = SyncRecordValidator(client, local, top, concurrency)
+        validator = SyncRecordValidator(client, local, top, concurrency, holds)
         try:
             plan = await _make_plan(
                 validator,
