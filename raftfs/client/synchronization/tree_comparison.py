@@ -126,7 +126,8 @@ def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:
 async def diff_trees(
     source: RemoteTree, target: RemoteTree, path: str, is_same: Callable[[TreeEntry, TreeEntry], bool] = is_same_entry
 ) -> AsyncGenerator[EntryDiff, None]:
-    """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference."""
+    """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference.
+    An entry that ends up in ``source.pruned`` is no difference, unless the target's has another type."""
     async with aclosing(target.entries(path)) as old_entries:
         old_top = await anext(old_entries, None)
         if old_top is None:  # the target needs every file, so the export includes the data of all small ones
@@ -140,7 +141,14 @@ async def diff_trees(
             aclosing(pair_by_path(new_entries, all_old_entries)) as pairs,
         ):
             removed: str | None = None  # the path of the latest removal
+            pruned: set[tuple[str, str]] = set()  # the paths and types in ``source.pruned[:indexed]``
+            indexed = len(source.pruned or ())
             async for _, new, old in pairs:
+                if source.pruned:
+                    pruned.update((one.path, one.type) for one in source.pruned[indexed:])
+                    indexed = len(source.pruned)
+                if old is not None and (old.path, old.type) in pruned:
+                    continue
                 if old is not None and removed is not None and paths.is_inside(old.path, removed):
                     old = None  # it was removed with its directory
                 if old is not None and (new is None or new.type != old.type):

@@ -111,6 +111,9 @@ class Removers:
         for change in changes:
             self.add(change)
 
+    def __len__(self) -> int:
+        return len(self._by_path)
+
     def add(self, change: Change) -> None:
         is_destructive = change.change in ("removed", "reset") or change.replaced
         for path in changed_paths(change):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Final
 
@@ -27,6 +27,7 @@ from raftfs.copying.replication.failback.selection import Selection
 from raftfs.copying.replication.failures import SkippedFileRetrySchedule
 from raftfs.copying.replication.files import replay
 from raftfs.copying.replication.files.contents import SourceReader
+from raftfs.copying.replication.files.gap_replay import GapReplay
 from raftfs.copying.replication.files.step import undo_unpublished_changes
 from raftfs.copying.replication.history.versions import VersionReplicator
 from raftfs.copying.replication.lag import periodic_lag_reports, report_lag
@@ -155,7 +156,8 @@ class Replicator:
             await self._configuration.remove_outdated_defaults()
             if self._is_full and not self.accepts_loss:
                 await self._free_standby_space()
-                await self._skip_intermediate_revisions("the target was full")
+                if not target.status.is_hidden:
+                    await self._advance_with(self._skip_intermediate_versions)
             while True:
                 if self._must_compare or target.status.is_hidden or target.marker.revision is None:
                     await self._catch_up_by_tree_diff()
@@ -165,13 +167,12 @@ class Replicator:
                 try:
                     if await self._stream_source_changes(until):
                         return
-                except Pruned as error:
-                    await self._skip_intermediate_revisions(f"the source no longer retains one of them: {error}")
+                except Pruned:
+                    await self._advance_with(self._skip_pruned_versions)
                 except UploadNotFound:  # the upload has expired, or another replicator has consumed it
                     raise
                 except replay.TREE_MISMATCH_ERRORS as error:
-                    log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
-                    self._must_compare = True
+                    self._request_comparison(error)
 
     def _list_failures(self) -> list[FailedPath]:
         return [*(self._target.status.failures or ()), *self._target.progress.missing_versions]
@@ -182,6 +183,7 @@ class Replicator:
         try:
             await replay.update_standby_by_full_diff(self._reader, self._target, self._target.marker.revision)
         except Pruned:
+            await self._advance_with(self._skip_pruned_versions)
             self._must_compare = True
             await self._catch_up_by_tree_diff()
         else:
@@ -270,6 +272,9 @@ class Replicator:
                 await replay.update_standby_by_full_diff(reader, target, marker.goal)
                 await self._versions.start()
                 return
+            await self._advance_with(self._skip_pruned_versions)
+            if target.marker.goal is None and not self._must_compare:
+                return
         if self.accepts_loss and marker.version_cursor is not None:  # it may point into the lost changes
             await target.commit(target.copy_marker_with(version_cursor=None))
         while True:
@@ -286,18 +291,37 @@ class Replicator:
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
 
-    async def _skip_intermediate_revisions(self, reason: str) -> None:
-        """Update the standby to the source's next snapshot or latest revision, without intermediate versions."""
-        reader = self._reader
+    async def _skip_intermediate_versions(self, goal: StoreRevision) -> None:
+        await replay.fast_forward_standby(self._reader, self._target, goal)
+        log.info("skipped intermediate versions up to revision %d, because the target was full", goal)
+
+    async def _skip_pruned_versions(self, goal: StoreRevision) -> None:
         target = self._target
-        reached = target.marker.revision
-        if target.status.is_hidden or reached is None:
+        settings = await target.client.admin.cluster.settings()
+        kept = await self._find_kept_directories()
+        await self._configuration.remove_outdated_defaults()
+        try:
+            await GapReplay(self._reader, target, goal, settings.history_versions, kept).run()
+        except UploadNotFound:
+            raise
+        except replay.TREE_MISMATCH_ERRORS as error:
+            self._request_comparison(error)
+        else:
+            log.info("skipped the versions up to revision %d that the source has pruned", target.marker.revision)
+
+    def _request_comparison(self, error: Exception) -> None:
+        log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
+        self._must_compare = True
+
+    async def _advance_with(self, method: Callable[[StoreRevision], Awaitable[None]]) -> None:
+        """Call ``method`` with the source's next snapshot or latest revision, which stays complete meanwhile."""
+        reached = self._target.marker.revision
+        if reached is None:
             return
         try:
-            async with pinned_revision(reader.source, await self._next_snapshot_revision()) as goal:
+            async with pinned_revision(self._reader.source, await self._next_snapshot_revision()) as goal:
                 if goal > reached:
-                    await replay.fast_forward_standby(reader, target, goal)
-                    log.info("skipped intermediate versions up to revision %d, because %s", goal, reason)
+                    await method(goal)
         except Pruned as error:
             log.info(
                 "comparing the trees, because the source no longer retains changes that the target needs: %s", error

@@ -26,7 +26,8 @@ async def copy_all_directory_times(source: RemoteTree, target: Standby) -> None:
     for root in target.marker.paths:
         async with aclosing(source.entries(root)) as entries:
             async for entry in entries:
-                if entry.type == "directory" and not path_too_long_message(entry.path):
+                is_pruned = entry.revision == 0 and any(one.path == entry.path for one in source.pruned or ())
+                if entry.type == "directory" and not is_pruned and not path_too_long_message(entry.path):
                     found.append(_times_of(entry))
                 if len(found) == _DIRECTORIES_MAX:
                     await _store(target, found)

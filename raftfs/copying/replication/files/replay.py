@@ -12,7 +12,7 @@ from typing import Final
 from raftfs import limits
 from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
-from raftfs.client.export_pages import TreeEntry, decode_page
+from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry, decode_page
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
@@ -103,7 +103,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     step = ReplicationStep(reader, target, batch.last_event.revision)
     step.removers = Removers(batch.changes)
     try:
-        await _add_changes_to_step(reader, target, step, batch.items)
+        await add_changes_to_step(reader, target, step, batch.items)
         await step.finish(
             target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
         )
@@ -127,7 +127,7 @@ async def fast_forward_standby(reader: SourceReader, target: Standby, goal: Stor
                     named.update(changed_paths(change))
                     removers.add(change)
                 if is_large_rename_or_copy(change):
-                    await _try_replay_rename_or_copy(target, change, goal)
+                    await try_replay_rename_or_copy(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
     trees = outermost_paths(named if len(named) <= _CHANGED_PATHS_MAX else marker.paths)
     await _update_subtrees_by_diff(reader, target, trees, target.marker_for_revision(goal, time_ms, timeline), removers)
@@ -151,13 +151,13 @@ async def _update_subtrees_by_diff(
         step = ReplicationStep(reader, target, goal)
         step.removers = removers
         step.failures.clear(set(trees))
-        await _add_changes_to_step(
+        await add_changes_to_step(
             reader, target, step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees]
         )
         await step.finish(marker)
 
 
-async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: StoreRevision) -> None:
+async def try_replay_rename_or_copy(target: Standby, change: Change, goal: StoreRevision) -> None:
     assert change.source is not None
     txn = Transaction()
     repeat_change(txn, change.model_copy(update={"replaced": True}), target)
@@ -189,10 +189,15 @@ async def update_standby_by_full_diff(
         await step.finish(target.marker_for_revision(goal, time_ms, timeline))
 
 
-async def _add_changes_to_step(
-    reader: SourceReader, target: Standby, step: ReplicationStep, items: Sequence[Change | DirtyPath]
+async def add_changes_to_step(
+    reader: SourceReader,
+    target: Standby,
+    step: ReplicationStep,
+    items: Sequence[Change | DirtyPath],
+    pruned: list[PrunedTreeEntry] | None = None,
 ) -> None:
-    """Add renames, copies, removals and changed paths to a step. Paths are looked up on both clusters concurrently."""
+    """Add renames, copies, removals and changed paths to a step. Paths are looked up on both clusters concurrently.
+    With a list ``pruned``, the entries that the source has pruned are added to it, and stay as they are."""
     dirty, roots = {at: item for at, item in enumerate(items) if isinstance(item, DirtyPath)}, target.marker.paths
     written: dict[tuple[str, int | None], TreeEntry] = {}
     with suppress(*UNREADABLE_ERRORS):  # each file is then read individually
@@ -204,9 +209,18 @@ async def _add_changes_to_step(
     async def look_up(at: int) -> None:
         item = dirty[at]
         new = written.get((item.last.path, item.last.revision))
-        found[at] = (
-            await _diff_dirty_path(reader, target, step, item) if new is None else EntryDiff(new, None, item.revision)
-        )
+        if new is not None:
+            found[at] = EntryDiff(new, None, item.revision)
+            return
+        try:
+            found[at] = await _diff_dirty_path(reader, target, step, item)
+        except Pruned:
+            if pruned is None:
+                raise
+            if item.kind == "tree" and await _has_readable_subtree(reader, item):
+                found[at] = None
+            else:
+                pruned.append(PrunedTreeEntry(item.last.path, item.last.type or "file"))
 
     async def look_up_copy(change: Change) -> None:
         with suppress(Pruned, NotADirectory):
@@ -222,7 +236,9 @@ async def _add_changes_to_step(
         if isinstance(item, Change):
             await step.add(item)
             continue
-        source = RemoteTree(reader.source, item.revision, target.marker.revision)
+        if at not in found:  # it is pruned
+            continue
+        source = RemoteTree(reader.source, item.revision, target.marker.revision, pruned)
         if (difference := found[at]) is None:
             await step.add_subtree_differences(source, item.last.path)
             continue
@@ -231,6 +247,15 @@ async def _add_changes_to_step(
             await step.add(difference)
         if new is None:
             await _add_missing_parent(step, source, item.last.path, roots)
+
+
+async def _has_readable_subtree(reader: SourceReader, item: DirtyPath) -> bool:
+    """Return True if a pruned entry is a directory, of which only the attributes are lost."""
+    try:
+        await RemoteTree(reader.source, item.revision, pruned=[]).entry(item.last.path)
+    except Pruned:
+        return False
+    return True
 
 
 async def _bulk_read_small_files(
@@ -277,7 +302,16 @@ async def _diff_dirty_path(
 async def _add_missing_parent(step: ReplicationStep, source: RemoteTree, path: str, roots: Sequence[str]) -> None:
     """Add the parent directory of a file that the source has already removed; it may have been created implicitly."""
     for parent in paths.ancestors(path):
-        if is_replicated(parent, roots) and (new := await source.entry(parent)) is not None:
+        if not is_replicated(parent, roots):
+            return
+        try:
+            new = await source._replace(pruned=None).entry(parent)
+        except Pruned:
+            if source.pruned is None:
+                raise
+            source.pruned.append(PrunedTreeEntry(parent, "directory"))
+            return
+        if new is not None:
             if new.type == "directory" and await step.initial_tree.entry(parent) is None:
                 await step.add(EntryDiff(new, None, source.revision))
             return

@@ -11,7 +11,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import aclosing, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -117,9 +117,11 @@ class VersionReplicator:
 
     async def _restart(self, reached: StoreRevision) -> None:
         source, target = self._reader.source, self._target
-        with suppress(Pruned):
-            async with pinned_revision(source, reached):
-                await copy_all_directory_times(RemoteTree(source, reached), target)
+        async with AsyncExitStack() as stack:
+            with suppress(Pruned):  # one pruned file prevents this, but leaves the directories readable
+                await stack.enter_async_context(pinned_revision(source, reached))
+            with suppress(Pruned):
+                await copy_all_directory_times(RemoteTree(source, reached, pruned=[]), target)
         cursor = VersionCursor(reached, (await read_changes(source)).cursor)
         progress = target.with_uncompared(target.marker.paths)
         if progress.own_turn != target.marker.turn and target.marker.turn > 1:  # an earlier release has swapped roles
