@@ -224,6 +224,12 @@ _DISK_FULL: Final = ProblemTemplate(
     'enlarge the disk, or find out what uses it with `raftfs cluster capacity`; see "Full disk" in the manual',
 )
 _DISK_NEARLY_FULL: Final = _DISK_FULL._replace(severity="warning")
+_HISTORY_AT_RISK: Final = ProblemTemplate(
+    "warning",
+    "history",
+    "enlarge the disks or free space (see `raftfs cluster capacity`). To keep a history even if writes then fail, run "
+    "`raftfs bucket set NAME --no-expendable-history`",
+)
 _WRITES_FAIL: Final = ProblemTemplate(
     "critical", "disk", "give its file system more inodes or a larger quota, or see `raftfs cluster capacity`"
 )
@@ -401,6 +407,9 @@ async def _add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosi
         else:
             findings.append(finding)
     findings += _find_growing_histories(usage)
+    for bucket in sorted({bucket for member in usage for bucket in member.histories_at_risk}):
+        what = f"space is running out, so the oldest history of the bucket {bucket} is being pruned, or soon will be"
+        findings.append(_HISTORY_AT_RISK.make_problem("cluster", what))
     return replace(found, findings=tuple(findings), usage=tuple(usage))
 
 

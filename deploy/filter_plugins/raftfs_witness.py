@@ -12,7 +12,7 @@ from typing import Any
 SLOTS = 256
 DATA_NODES_MIN = 2
 COPIES_DEFAULT = 3
-USABLE_SHARE = 0.9  # of a disk; the doctor reports less than 10% of free space
+USABLE_SHARE = 0.9  # of a disk; the rest is for its reserve and for new data
 GROUP_NAMES = ("raftfs_witness", "raftfs_witnesses")
 
 Members = Sequence[Mapping[str, Any]]

@@ -251,6 +251,16 @@ groups:
             New large files have one replica fewer, and are rejected if too few members can store them. The member
             recovers when the cause is gone. See "A member cannot store data" on the Troubleshooting page of the manual.
 
+      # Without a delay, because pruning cannot be undone.
+      - alert: RaftfsHistoryAtRisk
+        expr: max by (cluster) (raftfs_histories_at_risk) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} is pruning expendable history for space, or soon will be
+          description: >-
+            Old versions and deleted files are permanently deleted before their time. `raftfs doctor` names the buckets.
+            Enlarge the disks, or run `raftfs cluster capacity`, which shows what uses them and how to free space.
+
       - alert: RaftfsDiskFull
         expr: raftfs_disk_full == 1 unless on (cluster, instance) raftfs_is_witness == 1
         for: 1m
@@ -263,7 +273,7 @@ groups:
             free space. See "Full disk" on the Troubleshooting page of the manual.
 
       - alert: RaftfsDiskNearlyFull
-        expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.10 unless on (cluster, instance) raftfs_is_witness == 1
+        expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.15 unless on (cluster, instance) raftfs_is_witness == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -76,6 +76,7 @@ class MemberUsage(_Response):
 
     - ``unknown``: why the member has not reported its usage; null if it has.
     - ``histories``: the buckets with the largest shares of the use ``history``, largest first.
+    - ``histories_at_risk``: the buckets whose expendable history it prunes as the leader, or is about to.
     - ``free_bytes``: the free space, including the reserve.
     - ``is_estimate``: true if the sizes come from a sample, as they do in a large store.
     - ``age_s``: the time since the measurement began.
@@ -86,6 +87,7 @@ class MemberUsage(_Response):
     unknown: str | None = None
     uses: list[DiskUse] = Field(default_factory=list)
     histories: list[BucketHistory] = Field(default_factory=list)
+    histories_at_risk: list[str] = Field(default_factory=list)
     free_bytes: int | None = None
     is_estimate: bool = False
     age_s: int = 0

@@ -147,6 +147,7 @@ HEALTHY = {
     'raftfs_member_storage_fault{instance="1",member="n2"}': "0",
     'raftfs_rollback_timestamp_seconds{instance="1"}': "60",
     'raftfs_disk_full{instance="1"}': "0",
+    'raftfs_histories_at_risk{instance="1"}': "0",
     'raftfs_is_witness{instance="1"}': "0", 'raftfs_is_witness{instance="w"}': "1",  # small, but not in use
     'raftfs_witness_standing_in{instance="w"}': "0", 'raftfs_witness_outage_seconds{instance="w"}': "600",
     'raftfs_witness_free_bytes{instance="w"}': "1e9", 'raftfs_disk_full{instance="w"}': "0",
@@ -204,7 +205,8 @@ UNHEALTHY = {
     "RaftfsScrubOverdue": {'raftfs_scrub_finished_seconds{instance="1"}': str(-46 * 86400)},
     "RaftfsLifecycleOverdue": {'raftfs_lifecycle_overdue_seconds{instance="1"}': "900"},
     "RaftfsDiskFull": {'raftfs_disk_full{instance="1"}': "1", 'raftfs_disk_free_bytes{instance="1"}': "5e8"},
-    "RaftfsDiskNearlyFull": {'raftfs_disk_free_bytes{instance="1"}': "9e8"},
+    "RaftfsDiskNearlyFull": {'raftfs_disk_free_bytes{instance="1"}': "1.4e9"},
+    "RaftfsHistoryAtRisk": {'raftfs_histories_at_risk{instance="1"}': "1"},
     "RaftfsWitnessFillingUp": {'raftfs_witness_standing_in{instance="w"}': "1"},
     "RaftfsWitnessFull": {
         'raftfs_witness_standing_in{instance="w"}': "1",

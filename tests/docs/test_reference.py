@@ -50,7 +50,7 @@ def test_limits_are_formatted_in_the_unit_of_their_name() -> None:
     shown = {
         "CHUNK_BYTES": "4 MiB", "FAILOVER_S": "0.1 s", "CLOCK_WRONG_MS": "10 s", "EVENT_AGE_MS_MAX": "7 d",
         "SCRUB_PERIOD_DAYS_DEFAULT": "30 d", "SCRUB_MB_PER_S_DEFAULT": "20 MB/s",
-        "REQUESTS_PER_S_MAX": "1,000,000 a second", "DOCTOR_DISK_FREE_PERCENTS_MIN": "10 %", "MEMBERS_MAX": "9",
+        "REQUESTS_PER_S_MAX": "1,000,000 a second", "DOCTOR_DISK_FREE_PERCENTS_MIN": "15 %", "MEMBERS_MAX": "9",
     }  # fmt: skip
     assert {name: format_limit(name, getattr(limits, name)) for name in shown} == shown
 

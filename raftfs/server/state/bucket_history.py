@@ -7,15 +7,20 @@ event loop. The walk spans many transactions, so its results are only hints.
 from __future__ import annotations
 
 import heapq
+import sqlite3
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from raftfs import limits
+from raftfs.common import paths
 from raftfs.server.state.commands import NominatedVersion
-from raftfs.server.state.history.expendable import is_expendable_bucket
+from raftfs.server.state.history.expendable import count_names, find_expendable_version, is_expendable_bucket
+from raftfs.server.state.history.protection import Deletion, Protections
 from raftfs.server.state.reader import Reader
-from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, load_meta
 from raftfs.server.state.table_scan import scan_table
 
 _NAME_TABLES: Final = (
@@ -88,8 +93,11 @@ class OldVersion(NamedTuple):
 class Candidate(NamedTuple):
     version: NominatedVersion
     size: int
+    ended_ms: int
 
 
+pruning_order: Final = attrgetter("until", "inode", "revision")
+"""The sort key of an ``OldVersion`` or a ``NominatedVersion``."""
 _ROOT: Final = PathSpan("", ROOT_INODE, 0, INTEGER_MAX, 0, is_deleted=False)
 
 
@@ -135,23 +143,67 @@ def _iter_rows(reader: Reader, directory: PathSpan, *, with_files: bool = True) 
         yield from map(_Row._make, rows)
 
 
-def find_oldest_candidates(reader: Reader, after: NominatedVersion | None, limit: int) -> list[Candidate]:
-    """Return the first ``limit`` versions in expendable buckets that ended ``after`` another one, oldest first."""
-    expendable = [one for one in list_bucket_spans(reader) if reader.run_query(is_expendable_bucket, one.inode)]
+def list_expendable_spans(reader: Reader) -> list[PathSpan]:
+    return [one for one in list_bucket_spans(reader) if reader.run_query(is_expendable_bucket, one.inode)]
 
-    def walk() -> Iterator[OldVersion]:
-        for bucket in expendable:
-            yield from iter_old_versions(reader, bucket)
 
-    order = attrgetter("until", "inode", "revision")
-    start = (0, 0, 0) if after is None else order(after)
-    oldest = heapq.nsmallest(limit, (one for one in walk() if one.has_ended and order(one) > start), key=order)
-    moved = {(one.inode, one.revision) for one in oldest if one.since > one.revision}
-    earlier = _find_earlier_paths(walk(), moved) if moved else {}
+def find_oldest_candidates(
+    reader: Reader, after: NominatedVersion | None, limit: int, bucket: str | None = None
+) -> list[Candidate]:
+    """Return the first ``limit`` versions that ended ``after`` another one, oldest first, in the expendable bucket of
+    this name or in all."""
+    expendable = list_expendable_spans(reader)
+    searched = [one for one in expendable if bucket is None or one.path == f"/{bucket}"]
+    start = (0, 0, 0) if after is None else pruning_order(after)
+    later = (one for one in _walk(reader, searched) if one.has_ended and pruning_order(one) > start)
+    return _nominate(reader, heapq.nsmallest(limit, later, key=pruning_order), expendable)
+
+
+def find_freeing_candidates(reader: Reader, freed_by_content: Mapping[int, int]) -> dict[str, list[Candidate]]:
+    """Return the last version of each of these contents, if it can be pruned: by the name of the bucket, oldest first.
+    The size of each is what its content frees."""
+    expendable = list_expendable_spans(reader)
+    last: dict[int, OldVersion] = {}
+    for one in _walk(reader, expendable):
+        if one.has_ended and one.content in freed_by_content:
+            last[one.content] = max(one, last.get(one.content, one), key=pruning_order)
+    versions = sorted(last.values(), key=pruning_order)
+    found = defaultdict[str, list[Candidate]](list)
+    for one, candidate in zip(versions, _nominate(reader, versions, expendable), strict=True):
+        raise_if_read_cancelled()
+        if reader.run_query(select_prunable, [candidate.version]):
+            bucket = paths.components(one.path)[0]
+            found[bucket].append(candidate._replace(size=freed_by_content[one.content]))
+    return dict(found)
+
+
+def select_prunable(db: sqlite3.Connection, versions: Iterable[NominatedVersion]) -> list[NominatedVersion]:
+    """Return the nominations that fit into a command, and whose versions it would delete."""
+    protections = Protections(db, load_meta(db), Deletion.EXPENDABLE)
+    return [one for one in versions if _is_prunable(db, one, protections)]
+
+
+def _is_prunable(db: sqlite3.Connection, nominated: NominatedVersion, protections: Protections) -> bool:
+    if count_names(nominated) > limits.EXPENDABLE_BATCH_NAMES_MAX:
+        return False
+    if any(len(path.encode()) > limits.PATH_BYTES_MAX for path in nominated.paths):  # possible after a move
+        return False
+    return find_expendable_version(db, nominated, protections) is not None
+
+
+def _walk(reader: Reader, buckets: Iterable[PathSpan]) -> Iterator[OldVersion]:
+    for bucket in buckets:
+        yield from iter_old_versions(reader, bucket)
+
+
+def _nominate(reader: Reader, versions: list[OldVersion], expendable: list[PathSpan]) -> list[Candidate]:
+    moved = {(one.inode, one.revision) for one in versions if one.since > one.revision}
+    earlier = _find_earlier_paths(_walk(reader, expendable), moved) if moved else {}
     candidates = []
-    for one in oldest:
+    for one in versions:
         all_paths = [*earlier.get((one.inode, one.revision), []), one.path]
-        candidates.append(Candidate(NominatedVersion(one.inode, one.revision, one.until, all_paths), one.size))
+        nominated = NominatedVersion(one.inode, one.revision, one.until, all_paths)
+        candidates.append(Candidate(nominated, one.size, one.ended_ms))
     return candidates
 
 

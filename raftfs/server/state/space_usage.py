@@ -6,7 +6,7 @@ module marks each stored *piece* (a chunk, or the inline bytes of a content) wit
 No index leads from a piece to its holders, so whole tables are scanned; never call this on the event loop. Two things
 keep that affordable. Beyond a fixed number of pieces, only a uniform sample is followed, which bounds the memory. And
 each batch of rows has its own transaction, because a long one makes the WAL grow on a disk that may be full. Changes
-between the batches can make the result slightly wrong, so it must never decide what is deleted.
+between the batches can make the result slightly wrong, so it must never decide whether a version may be deleted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,13 @@ from typing import Any, Final, NamedTuple
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
-from raftfs.server.state.bucket_history import iter_old_versions, list_bucket_spans
+from raftfs.server.state.bucket_history import (
+    Candidate,
+    find_freeing_candidates,
+    iter_old_versions,
+    list_bucket_spans,
+    list_expendable_spans,
+)
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.history.expendable import is_expendable_bucket
 from raftfs.server.state.reader import Reader
@@ -113,11 +119,30 @@ def measure_held_bytes(
     reader: Reader, is_stored: Callable[[bytes], bool], pieces_max: int = limits.USAGE_SAMPLE_PIECES
 ) -> HeldBytes:
     """Attribute the stored bytes to their holders. Count only the chunks for whose digest ``is_stored`` is true."""
+    found, history = _attribute_pieces(reader, is_stored, pieces_max)
+    return found._replace(histories=_sum_by_bucket(reader, history))
+
+
+def measure_expendable_histories(
+    reader: Reader, pieces_max: int = limits.USAGE_SAMPLE_PIECES
+) -> dict[str, list[Candidate]]:
+    """Return a sample of each bucket's prunable versions, oldest first. Pruning the bucket's history up to one of them
+    frees the sum of the sizes up to there."""
+    if not list_expendable_spans(reader):
+        return {}
+    _, history = _attribute_pieces(reader, lambda _: True, pieces_max)
+    return find_freeing_candidates(reader, {content: one.total for content, one in history.items() if one.total})
+
+
+def _attribute_pieces(
+    reader: Reader, is_stored: Callable[[bytes], bool], pieces_max: int
+) -> tuple[HeldBytes, dict[int, HistoryBytes]]:
+    """Also return what only the history holds, by the content of a version."""
     chunks = _sample_chunks(reader, pieces_max)
     inline = _sample_inline_bytes(reader, pieces_max)
     holders, patched_with = _find_holders(reader, {piece.content for piece in (*chunks.pieces, *inline.pieces)})
     found = HeldBytes(Counter(), Counter(), chunks.stride, inline.stride, {})
-    history = defaultdict[int, HistoryBytes](HistoryBytes)  # by the content of a version
+    history = defaultdict[int, HistoryBytes](HistoryBytes)
 
     def add_to_history(content: int, size: int, *, is_local: bool) -> None:
         sizes = history[patched_with.get(content, content)]
@@ -139,7 +164,7 @@ def measure_held_bytes(
             found.chunks[holder] += length * chunks.stride
         if holder == Holder.HISTORY:
             add_to_history(content_of[digest], length * chunks.stride, is_local=is_local)
-    return found._replace(histories=_sum_by_bucket(reader, history))
+    return found, history
 
 
 def _sum_by_bucket(reader: Reader, by_content: dict[int, HistoryBytes]) -> dict[str, HistoryBytes]:

@@ -2,12 +2,16 @@
 
 import json
 import os
+import shutil
+import time
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 
 import boto3
 import pytest
 
-from raftfs.errors import Pruned
+from raftfs import limits
+from raftfs.errors import Pruned, StorageFull
 from tests.support.clusters import run_cluster, run_raftfs, wait_until
 from tests.support.host_resources import MIB, fill_disk
 from tests.support.small_disks import small_disk
@@ -37,23 +41,28 @@ def cluster_on_small_disks(directory, nodes):
         yield cluster, stack.enter_context(cluster.client()), stack.enter_context(closing(s3))
 
 
-def wait_for_space(fs):
-    """Pace a writer, which could fill disks of this size within the grace period of chunks."""
+def retry_while_full(write):
+    """A burst can fill disks of this size before there is evidence for pruning."""
 
-    def least_free_bytes():
-        return min(one.free_bytes for one in fs.admin.cluster.status().members if one.free_bytes is not None)
+    def is_accepted():
+        try:
+            write()
+        except StorageFull:
+            return False
+        return True
 
-    wait_until("free space", lambda: least_free_bytes() > RESERVE_BYTES + 5 * BLOCK_BYTES)
+    wait_until("an accepted write", is_accepted, 90)
 
 
-def compact(fs, s3, numbers):
+def compact(fs, s3, numbers, pause_s=0.0):
     """Replace the bucket's only block again and again. Return the revision of each block by its path."""
     revisions = {}
     for number in numbers:
-        wait_for_space(fs)
-        s3.put_object(Bucket="metrics", Key=f"{number}/block", Body=os.urandom(BLOCK_BYTES))
-        revisions[f"/metrics/{number}/block"] = fs.revision()
+        path = f"/metrics/{number}/block"
+        retry_while_full(partial(fs.write, path, os.urandom(BLOCK_BYTES), parents=True))
+        revisions[path] = fs.revision()
         s3.delete_object(Bucket="metrics", Key=f"{number - 1}/block")
+        time.sleep(pause_s)
     return revisions
 
 
@@ -69,20 +78,21 @@ def history_findings(cluster):
     return [one for one in findings if one["about"] == "history"]
 
 
-def test_compactor_fails_no_write_and_costs_no_other_history_across_a_failover(tmp_path):
+def test_compactor_keeps_writing_and_costs_no_other_history_across_a_failover(tmp_path):
     with cluster_on_small_disks(tmp_path, nodes=3) as (cluster, fs, s3):
         s3.create_bucket(Bucket="metrics")
         protected = compact(fs, s3, [0])
         fs.snapshots.create("first-block")
+        s3.create_bucket(Bucket="documents")
         fs.write("/documents/report", os.urandom(BLOCK_BYTES), parents=True)
         protected["/documents/report"] = fs.revision()
         fs.remove("/documents/report")
 
-        revisions = compact(fs, s3, range(1, 45))
-        assert not history_findings(cluster)
+        revisions = compact(fs, s3, range(1, 45), pause_s=0.3)
+        assert any("metrics is being pruned" in one["what"] for one in history_findings(cluster))
         cluster.kill(cluster.leader())
-        fs.mkdir("/after-the-failover")
-        revisions |= compact(fs, s3, range(45, 75))
+        retry_while_full(partial(fs.mkdir, "/after-the-failover"))
+        revisions |= compact(fs, s3, range(45, 75), pause_s=0.3)
 
         assert all(is_readable(fs, path, revision) for path, revision in protected.items())
         assert not is_readable(fs, "/metrics/1/block", revisions["/metrics/1/block"])
@@ -104,11 +114,9 @@ def test_doctor_names_a_bucket_with_retained_history_and_its_advice_frees_the_ol
         fill_disk(cluster.data_dir("n1"))
         wait_until("a full disk", lambda: fs.admin.cluster.status().members[0].full)
         assert all(is_readable(fs, path, revision) for path, revision in revisions.items())
-        cluster.stop("n1")  # so that the burst of writes, for which it would keep space free, is not recent
-        cluster.start("n1")
         advised = run_raftfs(cluster, *finding["do"].split("`")[1].split()[1:])
         assert advised.returncode == 0, advised.stderr
-        wait_for_space(fs)  # the restart alone can free enough to end the state "full"
+        wait_until("pruning", lambda: not is_readable(fs, "/metrics/0/block", revisions["/metrics/0/block"]))
         wait_until("accepted writes", lambda: not fs.admin.cluster.status().members[0].full)
 
         # Newest first, so that a further step of pruning cannot overtake these reads.
@@ -120,6 +128,22 @@ def test_doctor_names_a_bucket_with_retained_history_and_its_advice_frees_the_ol
 
 
 @pytest.mark.deep
+def test_low_disk_is_reported_and_does_not_shorten_the_read_window(tmp_path):
+    with cluster_on_small_disks(tmp_path, nodes=1) as (cluster, fs, _):
+        fs.buckets.create("models")
+        data = os.urandom(24 * MIB)
+        fs.write("/models/large", data)
+        fs.remove("/models/large")
+        assert not history_findings(cluster)
+        other_bytes = shutil.disk_usage(cluster.data_dir("n1")).free + RESERVE_BYTES - DISK_BYTES * 13 // 100
+        (cluster.data_dir("n1") / "other").write_bytes(bytes(other_bytes))
+        wait_until("the warning", lambda: history_findings(cluster))
+        time.sleep(limits.EXPENDABLE_SHORTAGE_S_MIN + 4)
+        fs.trash.restore("/models/large")
+        assert fs.read("/models/large") == data
+
+
+@pytest.mark.deep
 def test_standby_with_a_small_disk_keeps_up_with_a_compactor(tmp_path):
     with (
         cluster_on_small_disks(tmp_path, nodes=1) as (standby, copy, _),
@@ -127,12 +151,11 @@ def test_standby_with_a_small_disk_keeps_up_with_a_compactor(tmp_path):
         source.client() as fs,
     ):
         fs.buckets.create("metrics")
-        for number in range(16):
+        replicate = ("replicate", "run", "--from", source.url, "--to", standby.url, "--once")
+        for _ in range(16):
             data = os.urandom(4 * BLOCK_BYTES)
             fs.write("/metrics/block", data)
-            wait_for_space(copy)
-            done = run_raftfs(source, "replicate", "run", "--from", source.url, "--to", standby.url, "--once")
-            assert done.returncode == 0, (number, done.stderr)
+            wait_until("replication", lambda: run_raftfs(source, *replicate).returncode == 0, 90)
         assert copy.read("/metrics/block") == data
 
 
@@ -140,14 +163,17 @@ def test_standby_with_a_small_disk_keeps_up_with_a_compactor(tmp_path):
 def test_small_files_in_deleted_directories_give_way(tmp_path):
     with cluster_on_small_disks(tmp_path, nodes=1) as (cluster, fs, _):
         fs.buckets.create("metrics")
-        for number in range(200):
+
+        def write_directory(number):
             with fs.transaction() as tx:
                 for name in range(25):
                     tx.write(f"/metrics/{number}/{name}", os.urandom(30_000), parents=True)
-            fs.remove(f"/metrics/{number}", recursive=True)
-            wait_for_space(fs)
+
+        for number in range(200):
+            retry_while_full(partial(write_directory, number))
+            retry_while_full(partial(fs.remove, f"/metrics/{number}", recursive=True))
         with pytest.raises(Pruned) as error:
             fs.trash.restore("/metrics/0")
-        partial = run_raftfs(cluster, *error.value.detail.split("`")[1].split()[1:], "/metrics/0")
-        assert partial.returncode == 3
-        assert "/metrics/0/1" in partial.stderr
+        restored = run_raftfs(cluster, *error.value.detail.split("`")[1].split()[1:], "/metrics/0")
+        assert restored.returncode == 3
+        assert "/metrics/0/1" in restored.stderr

@@ -56,6 +56,9 @@ class NodeMetrics(Collector):
         yield GaugeMetricFamily("raftfs_scrub_finished_seconds", text, value=read_ms / 1000)
         text = "1 if the latest scrub takes longer than scrub_period_days"
         yield GaugeMetricFamily("raftfs_scrub_behind_schedule", text, value=report.behind_schedule)
+        text = "Buckets whose expendable history this node is about to prune for space, or has pruned in the last hour"
+        at_risk = self._service.expendable_history.list_buckets_at_risk()
+        yield GaugeMetricFamily("raftfs_histories_at_risk", text, value=len(at_risk))
         yield _fsync_latency_histogram()
         text = "Reads of S3 gateways with --node-data-dir that were reported to this node: local, or the reason why not"
         local_reads = CounterMetricFamily("raftfs_local_reads", text, labels=["result"])

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -69,12 +69,18 @@ class DiskUsageMeter:
     """``thread`` is used for nothing else, because a measurement can take minutes."""
 
     def __init__(
-        self, context: ServiceContext, cluster: ClusterView, store: ChunkStore, thread: DatabaseReaderThread
+        self,
+        context: ServiceContext,
+        cluster: ClusterView,
+        store: ChunkStore,
+        thread: DatabaseReaderThread,
+        list_buckets_at_risk: Callable[[], list[str]],
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._store = store
         self._thread = thread
+        self._list_buckets_at_risk = list_buckets_at_risk
         self._latest: _Measurement | None = None
         self._running: asyncio.Task[None] | None = None
         context.transport.set_handler("usage", self._on_usage_request)
@@ -107,6 +113,10 @@ class DiskUsageMeter:
         return report.model_dump_json().encode()
 
     async def _report(self, wait_s: float) -> MemberUsage:
+        report = await self._report_measurement(wait_s)
+        return report.model_copy(update={"histories_at_risk": self._list_buckets_at_risk()[: limits.USAGE_BUCKETS_MAX]})
+
+    async def _report_measurement(self, wait_s: float) -> MemberUsage:
         me = self._cluster.node_id
         if self._running is None and self._is_measurement_due():
             self._running = self._context.background.spawn(self._measure(), "disk usage")

@@ -1,59 +1,45 @@
-"""Prunes expendable history, oldest first, while a member is short of disk space (docs/design/storage.md).
-
-A chunk is deleted only a grace period after its last reference. The leader therefore starts early enough to cover the
-writes of that period, and counts what is awaiting collection as free, or it would prune everything in the meantime.
-"""
+"""Prunes expendable history on the leader: gathers the evidence for ``shortage_policy``, and carries out its cuts."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import math
-import sqlite3
 from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
-from raftfs.errors import RaftfsError
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
-from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.garbage_collection.collector import RevisionHoldPublisher
+from raftfs.server.service.garbage_collection import shortage_policy
+from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
+from raftfs.server.service.garbage_collection.disk_trends import DiskTrends
+from raftfs.server.service.garbage_collection.shortage_policy import Amount, Cut, Disk, History, Timing
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state.bucket_history import Candidate, find_oldest_candidates
+from raftfs.server.state import Reader
+from raftfs.server.state.bucket_history import Candidate, find_oldest_candidates, pruning_order, select_prunable
 from raftfs.server.state.commands import NominatedVersion, Placement, PruneExpendable
-from raftfs.server.state.history.expendable import count_names, find_expendable_version
-from raftfs.server.state.history.protection import Deletion, Protections
-from raftfs.server.state.storage.released_chunks import ChunkTurnover
+from raftfs.server.state.history.expendable import count_names
+from raftfs.server.state.history.protection import read_window_s
+from raftfs.server.state.rules import RULES
+from raftfs.server.state.space_usage import measure_expendable_histories
 from raftfs.server.state.storage.repacking import count_reclaimable_bytes
-from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 
 _log = logging.getLogger(__name__)
 
 
-class _Sample(NamedTuple):
-    at_s: float
-    applied_index: int
-    turnover: ChunkTurnover  # small files count as added too
+class _PrunedData(NamedTuple):
+    """Pruned history, which still counts toward the growth of its bucket."""
 
-
-def shortfall_bytes(status: NodeStatus, share: float, recent: ChunkTurnover) -> int:
-    """Return how much more a member should free. It stores this ``share`` of all chunks. ``recent``: the turnover
-    within the time that garbage stays on the disk."""
-    if status.free_bytes is None or status.total_bytes is None:
-        return 0
-    margin = max(status.total_bytes * limits.EXPENDABLE_FREE_PERCENTS_MIN // 100, limits.ROOM_BYTES_MIN)
-    wanted = margin + share * recent.added_bytes
-    usable = status.free_bytes - (status.reserve_bytes or 0)
-    if status.full:  # its inodes or a quota can run out before its bytes
-        usable = min(usable, 0)
-    expected = usable + share * recent.released_bytes
-    return max(0, math.ceil(wanted - expected))
+    bucket: str
+    ended_ms: int
+    size: int
 
 
 def _share_of_chunks(table: Placement, member: str) -> float:
@@ -70,118 +56,148 @@ class ExpendableHistoryPruner:
         context: ServiceContext,
         proposer: Proposer,
         capacity: FullDiskPolicy,
-        holds: RevisionHoldPublisher,
+        retention: RetentionEnforcer,
         thread: DatabaseReaderThread,
     ) -> None:
         self._context = context
         self._proposer = proposer
         self._capacity = capacity
-        self._holds = holds
+        self._retention = retention
         self._thread = thread
-        self._samples = deque[_Sample]()  # the first one precedes the collection delay, unless the node is younger
-        self._candidates = deque[Candidate]()  # oldest first
-        self._search_after: NominatedVersion | None = None  # set while the last search has not reached the end
-        self._searched_index = 0  # of the state in which the last search from the oldest version began
-        self._next_search_s = 0.0
-        self._candidates_expire_s = 0.0
+        self._trends = DiskTrends()
+        self._observed_index = -1
+        self._pruned = deque[_PrunedData](maxlen=limits.EXPENDABLE_CANDIDATES_MAX)
+        self._at_risk: set[str] = set()
+        self._warn_until_s: dict[str, float] = {}  # by the name of a bucket that was pruned
+        self._next_round_s = 0.0
         self._holds_expire_s = 0.0
-        self._next_log_s = 0.0
+
+    def list_buckets_at_risk(self) -> list[str]:
+        """Return the buckets whose history this node is about to prune, or has been pruning."""
+        return sorted(self._at_risk | self._warn_until_s.keys())
+
+    async def observe(self) -> None:
+        """Runs separately from ``run_round``, so that a long search leaves no gap in the evidence."""
+        now_s = self._context.clock.monotonic()
+        self._warn_until_s = {name: until_s for name, until_s in self._warn_until_s.items() if until_s > now_s}
+        self._trends.record_space(now_s, self._capacity.polled_statuses, self._timing)
+        await self._observe_turnover()  # also on a follower, which may lead next
+
+    async def _observe_turnover(self) -> None:
+        consensus = self._context.consensus
+        applied_index = consensus.applied_index
+        if applied_index == self._observed_index:
+            return
+        counters = await consensus.run_between_entries(attrgetter("chunk_turnover"))
+        counters = counters._replace(added_bytes=counters.added_bytes + self._capacity.accepted_inline_bytes)
+        self._trends.record_turnover(self._context.clock.monotonic(), counters, self._timing)
+        self._observed_index = applied_index
+
+    @property
+    def _chunk_grace_s(self) -> float:
+        reported = [one.chunk_grace_s for one in self._capacity.polled_statuses.values()]
+        return max([self._context.config.chunk_grace_s, *reported])
+
+    @property
+    def _timing(self) -> Timing:
+        # One round of the collector starts the grace period, another deletes the chunk, and a poll reports that.
+        return Timing(self._chunk_grace_s + 2 * self._context.config.collect_period_s + limits.SPACE_POLL_S)
 
     async def run_round(self) -> None:
-        if self._context.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
+        context = self._context
+        if not context.consensus.is_leader or context.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
+            self._at_risk = set()
             return
-        while shortfall := await self._measure_shortfall():
-            if not self._candidates and not await self._search():
-                return
-            try:
-                await self._prune(self._take_batch(shortfall))
-            except RaftfsError:
-                self._restart_search()  # or newer versions would be pruned before those of the batch
-                raise
-        # Older versions become expendable when a snapshot is deleted or a setting changes.
-        if self._context.clock.monotonic() >= self._candidates_expire_s:
-            self._restart_search()
+        started_s = context.clock.monotonic()
+        if started_s < self._next_round_s:
+            return
+        self._next_round_s = started_s + context.config.collect_period_s
+        written = self._trends.list_writes(started_s)
+        growth_bytes_max = shortage_policy.forecast_writes(written, self._timing)
+        if not shortage_policy.may_be_at_risk(await self._describe_disks(), growth_bytes_max):
+            self._at_risk = set()
+            return
+        started_ms = context.consensus.clocks.time_ms()
+        samples = await self._thread.call(measure_expendable_histories)
+        histories = await context.workers.run(partial(self._summarize, samples, written, started_ms, self._timing))
+        duration_s = context.clock.monotonic() - started_s
+        disks = await self._describe_disks()
+        self._at_risk = shortage_policy.find_buckets_at_risk(disks, histories)
+        cuts = shortage_policy.plan_cuts(disks, histories)
+        rest_s = limits.EXPENDABLE_REST_TIMES * duration_s
+        if any(cut.is_urgent for cut in cuts):  # a longer pause would let the writers outrun this
+            rest_s = duration_s
+        self._next_round_s = max(self._next_round_s, context.clock.monotonic() + rest_s)
+        for bucket in dict.fromkeys(cut.bucket for cut in cuts):
+            choices = [self._select_oldest(samples[bucket], cut) for cut in cuts if cut.bucket == bucket]
+            if oldest := max(choices, key=len):
+                await self._prune_bucket(bucket, oldest, histories)
 
-    def _restart_search(self) -> None:
-        self._candidates.clear()
-        self._search_after = None
-        self._searched_index = 0
-
-    async def _measure_shortfall(self) -> int:
-        """Return the largest shortfall of a member that stores chunks; 0 unless this node is the leader."""
-        recent = await self._measure_recent_turnover()  # also on a follower, which may lead next
-        if not self._context.consensus.is_leader:
-            return 0
+    async def _describe_disks(self) -> list[Disk]:
+        await self._observe_turnover()
         table = self._context.reader.placement()
-        largest = 0
-        for member, status in self._capacity.polled_statuses.items():
-            share = _share_of_chunks(table, member)
-            if share and member in self._context.consensus.configuration.voters:
-                largest = max(largest, shortfall_bytes(status, share, recent))
-        if largest:  # all members have the same small files
-            largest -= await self._thread.call(lambda reader: reader.run_query(count_reclaimable_bytes))
-        return max(0, largest)
+        responding = self._capacity.polled_statuses.keys() & self._context.consensus.configuration.voters
+        shares = {member: _share_of_chunks(table, member) for member in responding}
+        # All members have the same small files.
+        in_packs = await self._thread.call(lambda reader: reader.run_query(count_reclaimable_bytes))
+        disks = self._trends.describe_disks(self._context.clock.monotonic(), shares, self._timing)
+        return [disk._replace(garbage_bytes=disk.garbage_bytes + in_packs) for disk in disks]
 
-    async def _measure_recent_turnover(self) -> ChunkTurnover:
-        consensus = self._context.consensus
-        samples = self._samples
-        now_s = self._context.clock.monotonic()
-        applied_index = consensus.applied_index
-        if not samples or samples[-1].applied_index != applied_index:
-            turnover = await consensus.run_between_entries(attrgetter("chunk_turnover"))
-            added_bytes = turnover.added_bytes + self._capacity.accepted_inline_bytes
-            samples.append(_Sample(now_s, applied_index, turnover._replace(added_bytes=added_bytes)))
-        start_s = now_s - self._collection_delay_s()
-        while len(samples) > 1 and samples[1].at_s <= start_s:
-            samples.popleft()
-        return samples[-1].turnover.since(samples[0].turnover)
+    def _summarize(
+        self, samples: Mapping[str, list[Candidate]], written: list[Amount], now_ms: int, timing: Timing
+    ) -> dict[str, History]:
+        def to_amount(one: Candidate | _PrunedData) -> Amount:
+            return Amount((now_ms - one.ended_ms) / 1000, one.size)
 
-    def _collection_delay_s(self) -> float:
-        """One round of the collector starts the grace period, another deletes the chunk, and a poll reports that."""
-        config = self._context.config
-        grace_s = max([config.chunk_grace_s, *(one.chunk_grace_s for one in self._capacity.polled_statuses.values())])
-        return grace_s + 2 * config.collect_period_s + limits.SPACE_POLL_S
+        ended = {bucket: list(map(to_amount, sample)) for bucket, sample in samples.items()}
+        for pruned in self._pruned:
+            if pruned.bucket in ended:
+                ended[pruned.bucket].append(to_amount(pruned))
+        growth = shortage_policy.forecast_growths(ended, written, timing)
+        return {bucket: History(sum(one.size for one in sample), growth[bucket]) for bucket, sample in samples.items()}
 
-    async def _search(self) -> bool:
-        """Find the next candidates. Return False if there are none, or if it is too early to look again."""
-        started_s = self._context.clock.monotonic()
-        applied_index = self._context.consensus.applied_index
-        starts_over = self._search_after is None
-        if starts_over and (started_s < self._next_search_s or applied_index == self._searched_index):
-            return False
-        limit = limits.EXPENDABLE_CANDIDATES_MAX
-        found = await self._thread.call(partial(find_oldest_candidates, after=self._search_after, limit=limit))
-        if starts_over:  # only now, so that a failed search is repeated although a full cluster applies nothing
-            self._searched_index = applied_index
-        self._search_after = found[-1].version if len(found) == limit else None
-        self._candidates.extend(found)
-        self._holds_expire_s = 0.0  # some of these were current, and being read, a moment ago
-        now_s = self._context.clock.monotonic()
-        self._next_search_s = now_s + max(limits.SPACE_POLL_S / 2, limits.EXPENDABLE_REST_TIMES * (now_s - started_s))
-        self._candidates_expire_s = self._next_search_s + limits.EXPENDABLE_REST_TIMES * (now_s - started_s)
-        return bool(found)
-
-    def _take_batch(self, shortfall: int) -> list[NominatedVersion]:
-        batch: list[NominatedVersion] = []
-        names = 0
-        while self._candidates and shortfall > 0:
-            if len(batch) >= limits.EXPENDABLE_BATCH_VERSIONS_MAX or names >= limits.EXPENDABLE_BATCH_NAMES_MAX:
+    def _select_oldest(self, sample: list[Candidate], cut: Cut) -> list[Candidate]:
+        """Return the beginning of ``sample`` that covers the cut, as far as the read window allows."""
+        reader = self._context.reader
+        rules = RULES[reader.applied_position().format]
+        grace_s = self._chunk_grace_s if cut.is_urgent else math.inf
+        window_s = reader.run_query(read_window_s, rules, chunk_grace_s=grace_s)
+        latest_ms = self._context.consensus.clocks.time_ms() - window_s * 1000
+        selected = []
+        remaining = cut.size
+        for one in sample:
+            if remaining <= 0 or one.ended_ms > latest_ms:
                 break
-            version, size = self._candidates.popleft()
-            if _fits_in_command(version):
-                batch.append(version)
-                names += count_names(version)
-                shortfall -= size
-        return batch
+            selected.append(one)
+            remaining -= one.size
+        return selected
 
-    async def _prune(self, batch: list[NominatedVersion]) -> None:
+    async def _prune_bucket(self, bucket: str, sample: list[Candidate], histories: Mapping[str, History]) -> None:
+        """Prune the bucket's history up to the end of ``sample``, unless the need passes."""
+        unpruned = deque(sample)
+        after = None
+        self._holds_expire_s = 0.0
+        while unpruned:
+            versions = await self._thread.call(partial(_find_versions, bucket=bucket, after=after, last=sample[-1]))
+            if not versions:
+                return
+            for batch in _split_into_batches(versions):
+                cuts = shortage_policy.plan_cuts(await self._describe_disks(), histories)
+                if not cuts or not self._retention.may_delete_by_age:
+                    return
+                await self._prune(bucket, batch)
+                after = batch[-1]
+                while unpruned and pruning_order(unpruned[0].version) <= pruning_order(after):
+                    one = unpruned.popleft()
+                    self._pruned.append(_PrunedData(bucket, one.ended_ms, one.size))
+
+    async def _prune(self, bucket: str, batch: list[NominatedVersion]) -> None:
+        await self._publish_holds()
         started_s = self._context.clock.monotonic()
         # What a snapshot keeps is found again by every search, and must not cost log entries on a full disk.
-        versions = await self._thread.call(lambda reader: reader.run_query(_select_expendable, batch))
+        versions = await self._thread.call(lambda reader: reader.run_query(select_prunable, batch))
         if versions:
-            self._log_pruning()
-            await self._publish_holds()
-            started_s = self._context.clock.monotonic()  # waiting for a silent member needs no pause
+            self._warn(bucket)
             await self._proposer.propose(PruneExpendable(versions))
             while self._context.reader.run_query(has_unreferenced_contents):
                 await self._rest_after(started_s)
@@ -195,23 +211,33 @@ class ExpendableHistoryPruner:
 
     async def _publish_holds(self) -> None:
         if self._context.clock.monotonic() >= self._holds_expire_s:
-            await self._holds.update_hold_snapshots(will_prune=True)
+            await self._retention.holds.update_hold_snapshots(will_prune=True)
             self._holds_expire_s = self._context.clock.monotonic() + limits.SPACE_POLL_S
 
-    def _log_pruning(self) -> None:
-        now_s = self._context.clock.monotonic()
-        if now_s >= self._next_log_s:
-            self._next_log_s = now_s + limits.EXPENDABLE_LOG_PERIOD_S
-            _log.warning("disk space is low: pruning the oldest history of the buckets in which it is expendable")
+    def _warn(self, bucket: str) -> None:
+        if bucket not in self._warn_until_s:
+            _log.warning("disk space is running out: pruning the oldest history of the bucket %r", bucket)
+        self._warn_until_s[bucket] = self._context.clock.monotonic() + limits.EXPENDABLE_WARNING_S
 
 
-def _fits_in_command(nominated: NominatedVersion) -> bool:
-    """A move can make a path longer than a command allows."""
-    if count_names(nominated) > limits.EXPENDABLE_BATCH_NAMES_MAX:
-        return False
-    return all(len(path.encode()) <= limits.PATH_BYTES_MAX for path in nominated.paths)
+def _find_versions(
+    reader: Reader, bucket: str, after: NominatedVersion | None, last: Candidate
+) -> list[NominatedVersion]:
+    """Return the next versions up to ``last``. After a clock was set back, an earlier one can have a later time."""
+    found = find_oldest_candidates(reader, after, limits.EXPENDABLE_CANDIDATES_MAX, bucket)
+    end = pruning_order(last.version)
+    return [one.version for one in found if pruning_order(one.version) <= end and one.ended_ms <= last.ended_ms]
 
 
-def _select_expendable(db: sqlite3.Connection, batch: list[NominatedVersion]) -> list[NominatedVersion]:
-    protections = Protections(db, load_meta(db), Deletion.EXPENDABLE)
-    return [one for one in batch if find_expendable_version(db, one, protections) is not None]
+def _split_into_batches(versions: Iterable[NominatedVersion]) -> Iterator[list[NominatedVersion]]:
+    batch: list[NominatedVersion] = []
+    names = 0
+    for version in versions:
+        batch.append(version)
+        names += count_names(version)
+        if len(batch) >= limits.EXPENDABLE_BATCH_VERSIONS_MAX or names >= limits.EXPENDABLE_BATCH_NAMES_MAX:
+            yield batch
+            batch = []
+            names = 0
+    if batch:
+        yield batch

@@ -240,7 +240,7 @@ def test_healthy_members_have_no_findings() -> None:
         ({}, {"node__time_ms": 1_005_000}, "clock", "n2", "warning"),
         ({"snapshot_overdue_ms": 61_000}, {}, "snapshots", "cluster", "warning"),
         ({"time_ahead_ms": 11_000}, {}, "clock", "cluster", "warning"),
-        ({}, {"node__free_bytes": 9 * 10**8}, "disk", "n2", "warning"),
+        ({}, {"node__free_bytes": 14 * 10**8}, "disk", "n2", "warning"),
         ({}, {"node__full": True}, "disk", "n2", "critical"),
         ({}, {"node__fsync_ms": 120.0}, "fsync", "n2", "warning"),
         ({}, {"n3__reachable": False}, "peer", "n3", "warning"),

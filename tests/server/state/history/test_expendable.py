@@ -14,7 +14,7 @@ from raftfs.server.state.bucket_history import find_oldest_candidates, iter_old_
 from raftfs.server.state.commands import Code
 from raftfs.server.state.formats import min_format_to_propose
 from raftfs.server.state.object_lock_records import DefaultRetention
-from raftfs.server.state.space_usage import measure_held_bytes
+from raftfs.server.state.space_usage import measure_expendable_histories, measure_held_bytes
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import CheckedDriver, Driver, open_test_machine
 from tests.support.seeds import choose_seed
@@ -105,6 +105,17 @@ def test_protected_version_stays(store, protection, ending):
     must(store, protection, ending)
     assert prune(store) == 0
     assert store.read("/b/d/f", revision) == b"old"
+
+
+def test_size_of_a_history_is_what_pruning_frees(store):
+    must(store, write("/b/in-snapshot"), c.SnapshotCreate("s", None, None), write("/kept/moved"), write("/kept/other"))
+    must(store, write("/b/copied"), c.Copy("/b/copied", "/b/live"), c.Rename("/kept/moved", "/b/moved"))
+    must(store, write("/b/first", bytes(100)), c.Copy("/b/first", "/b/last"), c.Remove("/kept/other"))
+    must(store, *(c.Remove(f"/b/{name}") for name in ("in-snapshot", "copied", "moved", "first", "last")))
+
+    ((bucket, (found,)),) = measure_expendable_histories(store.reader).items()
+
+    assert (bucket, found.version.paths, found.size) == ("b", ["/b/last"], 100)
 
 
 def test_locked_version_stays(store):
