@@ -18,6 +18,7 @@ from raftfs.client.http.download import open_download
 from raftfs.client.http.request import Request
 from raftfs.client.http.transport import Transport
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.fsspec import RaftfsFileSystem
 from tests.support.three_services import until
 
 DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)
@@ -70,6 +71,14 @@ async def scene(tmp_path: Path) -> AsyncIterator[Scene]:
                 await writer.write(path, DATA, parents=True)
             await writer.admin.cluster.set_settings({"history_age_s": 0})
             yield Scene(cluster, writer, reader)
+
+
+@pytest.fixture
+async def filesystem(scene: Scene) -> RaftfsFileSystem:
+    url = scene.cluster.nodes["n1"].url
+    filesystem = RaftfsFileSystem(endpoints=url, asynchronous=True, skip_instance_cache=True)
+    filesystem.client._transport = scene.reader._transport
+    return filesystem
 
 
 async def test_a_thousand_open_files_are_each_held(scene: Scene) -> None:
@@ -153,6 +162,20 @@ async def test_copy_to_another_cluster_holds_its_later_sources(scene: Scene, tmp
             if entry.path == "/d/a":
                 await scene.prune_once_held("/d/b", "/d/sub")
         assert all([await target.read(path) == DATA for path in FILES])
+
+
+async def test_slow_walk_in_fsspec(scene: Scene, filesystem: RaftfsFileSystem) -> None:
+    steps = filesystem._walk("/d")
+    await anext(steps)
+    await scene.prune_once_held("/d")
+    assert [step async for step in steps] == [("/d/sub", [], ["c"])]
+
+
+async def test_slow_bulk_read_in_fsspec(scene: Scene, filesystem: RaftfsFileSystem) -> None:
+    scene.is_delayed = moves_data
+    reading = filesystem._cat(["/d/a", "/d/sub/*"], revision=await scene.writer.revision())
+    found, _ = await asyncio.gather(reading, scene.prune_once_held("/d/a", "/d/sub"))
+    assert found == {"/d/a": DATA, "/d/sub/c": DATA}
 
 
 async def test_interrupted_download_resumes(scene: Scene) -> None:
