@@ -184,7 +184,9 @@ def undelete(
 
         source = paths.normalize(path)
         destination = source if target is None else paths.normalize(target)
-        return await undelete_retained_entries(client, source, destination, chosen, omissions)
+        with client._new_holds() as holds:
+            holds.add(source, chosen)
+            return await undelete_retained_entries(client, source, destination, chosen, omissions)
 
     async def restore_and_check(client: AsyncClient) -> Entry:
         entry = await restore(client)

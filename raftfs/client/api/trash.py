@@ -124,12 +124,14 @@ class Trash(Namespace[C]):
             if original.metadata:
                 await client.set_metadata(staging, original.metadata, timeout=timeout)
             batch: list[Entry] = []
-            async for entry in client.list(source, revision=revision, timeout=timeout):
-                batch.append(entry)
-                if len(batch) == _REQUESTS_AT_ONCE:
-                    await self._restore_all(batch, staging, revision, timeout)
-                    batch = []
-            await self._restore_all(batch, staging, revision, timeout)
+            with client._new_holds() as holds:
+                holds.add(source, revision)
+                async for entry in client.list(source, revision=revision, timeout=timeout):
+                    batch.append(entry)
+                    if len(batch) == _REQUESTS_AT_ONCE:
+                        await self._restore_all(batch, staging, revision, timeout)
+                        batch = []
+                await self._restore_all(batch, staging, revision, timeout)
             return await client.rename(staging, target, replace=request.replace, timeout=timeout)
         except RaftfsError:
             with suppress(RaftfsError):  # the first error is the one to report
