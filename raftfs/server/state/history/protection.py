@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from raftfs.compatibility.formats import Since
+from raftfs.compatibility.version_numbers import FORMAT_VERSION_MIN
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -37,7 +38,7 @@ class Protection(Enum):
     READ_WINDOW = auto()  # the version has just ended, and may have readers without a hold
 
 
-ALWAYS: Final = 0
+ALWAYS: Final = FORMAT_VERSION_MIN
 NEVER: Final = INTEGER_MAX
 
 _ORDINARY: Final = {
