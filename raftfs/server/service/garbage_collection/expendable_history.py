@@ -125,7 +125,7 @@ class ExpendableHistoryPruner:
         self._at_risk = shortage_policy.find_buckets_at_risk(disks, histories)
         cuts = shortage_policy.plan_cuts(disks, histories)
         rest_s = limits.EXPENDABLE_REST_TIMES * duration_s
-        if any(cut.is_urgent for cut in cuts):  # a longer pause would let the writers outrun this
+        if any(disk.forecast_shortfall(2 * growth_bytes_max) for disk in disks):  # writers could outrun a long pause
             rest_s = duration_s
         self._next_round_s = max(self._next_round_s, context.clock.monotonic() + rest_s)
         for bucket in dict.fromkeys(cut.bucket for cut in cuts):
