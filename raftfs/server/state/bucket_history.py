@@ -168,12 +168,16 @@ def find_freeing_candidates(reader: Reader, freed_by_content: Mapping[int, int])
         if one.has_ended and one.content in freed_by_content:
             last[one.content] = max(one, last.get(one.content, one), key=pruning_order)
     versions = sorted(last.values(), key=pruning_order)
+    nominated = [one.version for one in _nominate(reader, versions, expendable)]
+    by_key = {pruning_order(one): one for one in versions}
     found = defaultdict[str, list[Candidate]](list)
-    for one, candidate in zip(versions, _nominate(reader, versions, expendable), strict=True):
+    step = limits.EXPENDABLE_BATCH_VERSIONS_MAX
+    for start in range(0, len(nominated), step):
         raise_if_read_cancelled()
-        if reader.run_query(select_prunable, [candidate.version]):
-            bucket = paths.components(one.path)[0]
-            found[bucket].append(candidate._replace(size=freed_by_content[one.content]))
+        for version in reader.run_query(select_prunable, nominated[start : start + step]):
+            old = by_key[pruning_order(version)]
+            bucket = paths.components(old.path)[0]
+            found[bucket].append(Candidate(version, freed_by_content[old.content], old.ended_ms))
     return dict(found)
 
 
