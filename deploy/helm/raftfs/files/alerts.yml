@@ -254,6 +254,7 @@ groups:
       # Without a delay, because pruning cannot be undone.
       - alert: RaftfsHistoryAtRisk
         expr: max by (cluster) (raftfs_histories_at_risk) > 0
+        for: 0m
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.cluster }} is pruning expendable history for space, or soon will be
