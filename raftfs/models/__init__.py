@@ -1173,6 +1173,8 @@ class UndeleteRequest(_Request):
     - ``from``: the path that it had.
     - ``revision``: the revision to restore it from; null selects the most recent file or directory at that path.
     - ``to``: the path to restore it to; null restores it to its original path.
+    - ``as_removed``: without ``revision``, a directory that was deleted entry by entry is restored with those entries.
+      True restores it as it was at its own removal, which is empty.
     """
 
     source: str = Field(alias="from")
@@ -1180,6 +1182,7 @@ class UndeleteRequest(_Request):
     revision: _StoreRevision | None = None
     replace: bool = False
     parents: bool = False
+    as_removed: bool | None = None
 
 
 class ForgetRequest(_Request):

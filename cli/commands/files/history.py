@@ -11,7 +11,7 @@ import typer
 
 from raftfs.common import buckets, paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import Forbidden, NotFound, Pruned
+from raftfs.errors import Forbidden, NotFound, Pruned, RaftfsError
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
@@ -170,6 +170,8 @@ def undelete(
 
     No data is copied, so this is fast even for large files. Missing parent directories are created. If the
     history has lost some files of a directory, they are reported and the others are restored.
+
+    A directory that was deleted file by file, as by S3 clients or `rm -r`, is restored as it was before that began.
     """
     output.set_command_name("undelete")  # selects the hints for errors, under each of this command's names
 
@@ -192,11 +194,22 @@ def undelete(
         entry = await restore(client)
         if replace and entry.type == "directory" and buckets.is_bucket_path(entry.path):
             await _warn_if_versioning_is_lost(client, entry.path)
+        if entry.type == "directory" and (target, revision, at) == (None, None, None):
+            await _mention_earlier_deletions(client, entry.path)
         return entry
 
     with reporting_omissions() as omissions:
         entry = connection.run_with_client(restore_and_check)
         output.result(entry, f"restored {entry.path}")
+
+
+async def _mention_earlier_deletions(client: AsyncClient, directory: str) -> None:
+    """A deletion that paused, or that a write interrupted, is restored only back to that point."""
+    with suppress(RaftfsError):  # the restore has succeeded, and needs no permission to list the history
+        deleted = (await client.trash.list(directory)).versions
+        if any(one.type == "file" for one in deleted):
+            command = shlex.join(["raftfs", "trash", "list", directory])
+            output.say(f"files that were deleted earlier are still in the trash: see `{command}`")
 
 
 async def _warn_if_versioning_is_lost(client: AsyncClient, bucket: str) -> None:

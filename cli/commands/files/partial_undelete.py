@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING
 
 from raftfs import limits
@@ -10,7 +10,7 @@ from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
-from raftfs.errors import Pruned
+from raftfs.errors import DirectoryNotEmpty, Forbidden, Pruned
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -39,20 +39,29 @@ async def undelete_retained_entries(
         if metadata:
             await client.set_metadata(path, {**metadata})
 
-    def destination(entry: Entry) -> str:
-        return paths.join(target, paths.relative_to(entry.path, source))
+    def destination(path: str) -> str:
+        return paths.join(target, paths.relative_to(path, source))
 
     async def undelete_file(entry: Entry) -> None:
         with omissions.if_unreadable(entry.path):
-            await client.trash.restore(entry.path, destination(entry), revision=revision)
+            await client.trash.restore(entry.path, destination(entry.path), revision=revision)
 
     await create_directory(target, top.metadata)
+    plain_directories = set[str]()  # by their old paths
+    above_pruned = set[str]()
     async for page in iter_pages(client, source, recursive=True, revision=revision, skip_pruned=True):
         for pruned in page.pruned:
             omissions.add_pruned(pruned.path, revision)
+            above_pruned.update(paths.ancestors(pruned.path))
         for entry in page.entries:
             if entry.type == "directory":
-                await create_directory(destination(entry), entry.metadata)
+                await create_directory(destination(entry.path), entry.metadata)
+                if not entry.metadata:
+                    plain_directories.add(entry.path)
         files = [entry for entry in page.entries if entry.type == "file"]
         await for_each(files, undelete_file, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    # S3 would list a directory that has lost all its files as a key.
+    for path in sorted(plain_directories & above_pruned, reverse=True):
+        with suppress(DirectoryNotEmpty, Forbidden):
+            await client.rmdir(destination(path))
     return await client.stat(target)

@@ -1,4 +1,4 @@
-"""Support for servers of releases up to 0.4.1: how they report a missing feature, and what the client does instead.
+"""Support for servers of releases up to 0.5.0: how they report a missing feature, and what the client does instead.
 
 Each entry names the releases that need it. To drop them, delete the entry, and the type checker finds its callers.
 ``raftfs.client.legacy`` has the fallbacks that are built from the client's own methods.
@@ -27,7 +27,7 @@ from raftfs.errors import (
     UpgradeUnfinished,
     UploadNotFound,
 )
-from raftfs.models import Bookmark, ClusterStatus, Entry
+from raftfs.models import Bookmark, ClusterStatus, Entry, UndeleteRequest
 from raftfs.models.transactions import (
     AppendOperation,
     ComposeRequest,
@@ -175,3 +175,13 @@ async def append_in_transaction(
         now_ms = round(time.time() * 1000)
         known = result.results[0].model_dump()
         return Entry(path=path, name=paths.split(path)[1], created_ms=now_ms, modified_ms=now_ms, **known)
+
+
+async def undelete_as_removed(body: UndeleteRequest, send: Callable[[UndeleteRequest], Awaitable[Entry]]) -> Entry:
+    """Nodes up to release 0.5.0 reject ``as_removed``, but always behave that way."""
+    try:
+        return await send(body)
+    except InvalidRequest as error:
+        if "as_removed" not in error.detail:
+            raise
+    return await send(body.model_copy(update={"as_removed": None}))

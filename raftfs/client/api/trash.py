@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import limits
+from raftfs.client.api import legacy
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import History
 from raftfs.client.api.namespace import C, Namespace, call
@@ -70,6 +71,8 @@ class Trash(Namespace[C]):
         - ``replace``: replace an existing ``target``.
         - ``parents``: create missing parent directories of ``target``.
 
+        A directory that was deleted entry by entry, as by S3 clients or ``rm -r``, is by default restored as it was
+        before that began. If one step cannot do that, InvalidRequest names the command that does.
         A directory whose history has millions of names is restored entry by entry beside ``target``, and then renamed.
 
         Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
@@ -93,6 +96,11 @@ class Trash(Namespace[C]):
                 if (found := await self._find_deleted_directory(body, timeout)) is None:
                     raise
             return await self._restore_stepwise(body, found, timeout)
+
+    async def _restore_as_removed(self, path: str, target: str | None = None, *, parents: bool = False) -> Entry:
+        """Take a directory out of the trash, without the entries that were deleted before it."""
+        body = build_model(UndeleteRequest, source=path, target=target, parents=parents, as_removed=True)
+        return await legacy.undelete_as_removed(body, lambda one: self._write("POST", "/v1/undelete", one, Entry, None))
 
     async def _find_deleted_directory(self, request: UndeleteRequest, timeout: float | None) -> StoreRevision | None:
         """Return the revision as of which the request restores a directory; None if it restores none."""

@@ -331,7 +331,7 @@ class _Restorer:
             if wanted.path in above_left_out:
                 continue
             with suppress(*_PATH_ERRORS, errors.Pruned, errors.InvalidRequest, errors.QuotaExceeded):
-                await Trash(self._client).restore(wanted.path, parents=True)
+                await Trash(self._client)._restore_as_removed(wanted.path, parents=True)
                 undeleted.add(wanted.path)
                 self.has_changed_files = True
         return undeleted

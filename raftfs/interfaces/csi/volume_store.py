@@ -87,7 +87,7 @@ class VolumeStore:
                     tx.write(record, b"", metadata=_metadata(request, "retained"))
                 return
             try:
-                await self.client.trash.restore(self.path(source), path)
+                await self.client.trash._restore_as_removed(self.path(source), path)
             except (NotFound, Pruned) as error:
                 raise NotFound(f"{source} is no longer in the history ({error.detail}): use a backup") from None
         await self._record_undeleted(request.volume_id, _metadata(request, "history"))

@@ -29,6 +29,42 @@ def deleted_names(browser: Browser) -> list[str]:
     return browser.texts(f"{DELETED} div > :first-child")
 
 
+def test_trash_restores_a_folder_that_was_deleted_file_by_file(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    files = ["/album/trip/a", "/album/trip/day/b"]
+    written = [client.write(path, b"image", parents=True) for path in files]
+
+    def delete() -> None:
+        for path in (*files, "/album/trip/day", "/album/trip"):
+            client.remove(path, recursive=True)
+        browser.find('[aria-label="Restore trip"]')
+
+    log_in(browser, cluster, "/album")
+    browser.click("#about")
+    browser.click("#panel a", "Deleted items")
+    browser.find(".invite h3", "Trash is empty")
+    wait_for_events(browser)
+    delete()
+    browser.click('[aria-label="Restore trip"]')
+    browser.find(".invite h3", "Trash is empty")
+    assert all(map(client.exists, files))
+
+    delete()
+    browser.click('[aria-label="Select all"]')
+    browser.click("main .main", "Restore 4 items")
+    browser.find(".invite h3", "Trash is empty")
+    assert all(map(client.exists, files))
+
+    delete()
+    client.history.delete(files[1], written[1].revision)
+    browser.click('[aria-label="Restore day"]')
+    browser.find(".notice", "all of its files")
+    browser.click('[aria-label="Restore trip"]')
+    browser.find(".notice", "raftfs trash restore /album/trip --revision")
+    assert not client.exists("/album/trip")
+
+
 def test_trash_lists_deleted_entries_and_restores_them(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/desk/plan <b>.txt", "/desk/letters/a.txt", "/desk/letters/old/b.txt", "/elsewhere.txt"):
         client.write(path, path.encode(), parents=True)
@@ -125,11 +161,12 @@ def test_folder_with_a_pruned_file_is_shown_and_restored(
 ) -> None:
     async def prune() -> None:
         async with AsyncClient.from_options(client.options) as fs:
-            await prune_old_versions(fs, "/gaps/logs/sub/busy")
+            await prune_old_versions(fs, "/gaps/logs/sub/busy", "/gaps/logs/tmp/only")
 
-    for path in ("/gaps/logs/a", "/gaps/logs/sub/busy", "/gaps/logs/sub/z"):
+    for path in ("/gaps/logs/a", "/gaps/logs/sub/busy", "/gaps/logs/sub/z", "/gaps/logs/tmp/only"):
         revision = client.write(path, b"old", parents=True).revision
     client.write("/gaps/logs/sub/busy", b"new")
+    client.write("/gaps/logs/tmp/only", b"new")
     asyncio.run(prune())
     client.remove("/gaps/logs", recursive=True)
     log_in(browser, cluster, "/gaps")

@@ -167,7 +167,7 @@ class _Restore:
                     return
                 self._journal.buckets[bucket] = last[0].until or 0
                 await self._save_journal()
-                await client.trash.restore(bucket)
+                await client.trash._restore_as_removed(bucket)
             except (NotFound, Pruned):
                 raise NotFound(
                     f"{bucket} does not exist, and is not in the trash. If it had withheld versions, create it with "

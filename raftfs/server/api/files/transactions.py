@@ -47,6 +47,7 @@ from raftfs.server.service.authorization import has_role
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.former_bucket_guard import require_source_in_present_bucket
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.service.files.undeletion import undo_last_deletion
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation
 
@@ -136,7 +137,10 @@ class TransactionRoutes(RouteGroup):
     async def undelete(self, request: Request, write: WriteOptions, body: UndeleteRequest) -> Response:
         target = None if body.target is None else normalize(body.target)
         command = command_from(commands.Undelete, body, path=normalize(body.source), target=target)
-        return entry_response(await self.service.proposer.write(command, write))
+        service = self.service
+        if body.as_removed or body.revision is not None:
+            return entry_response(await service.proposer.write(command, write))
+        return entry_response(await undo_last_deletion(command, write, service.proposer, service.list_thread))
 
     @json_write_endpoint(
         "POST /v1/transactions",

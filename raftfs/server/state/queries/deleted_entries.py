@@ -14,6 +14,7 @@ import msgspec
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.queries.events import iter_stored_events
+from raftfs.server.state.queries.gradual_deletion import find_gradual_deletion, was_only_for_delete_marker
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
@@ -23,22 +24,42 @@ from raftfs.server.state.version_tables.locked_versions import BELOW_SQL, rows_o
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
 
+class _RestorePoints:
+    """Moves the ``at`` of emptied directories to before their deletion began. ``scanned`` counts the work for that."""
+
+    def __init__(self, db: sqlite3.Connection) -> None:
+        self._db = db
+        self.scanned = 0
+
+    def adjust(self, entries: list[PastVersion]) -> Iterator[PastVersion]:
+        for deleted in entries:
+            path = deleted.stat.path
+            if not deleted.stat.is_directory:
+                yield deleted
+            elif (deletion := find_gradual_deletion(self._db, path, deleted.until)) is not None:
+                self.scanned += len(deletion.names)
+                yield msgspec.structs.replace(deleted, at=deletion.before)
+            elif not was_only_for_delete_marker(self._db, path, deleted.until):
+                yield deleted
+
+
 def list_deleted_entries(
     db: sqlite3.Connection, directory: int, path: str, after: str, limit: int, current: int
 ) -> KeyHistoryPage:
     """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
     history, found = PathHistory(db, current), list[PastVersion]()
+    points = _RestorePoints(db)
     names = _iter_former_names(db, directory, path, after)
     if history.has_retained_versions:
         merged = heapq.merge(names, _iter_retained_names(db, directory, path, after))
         names = (max(same) for _, same in groupby(merged, key=itemgetter(0)))
     for scanned, (name, is_removed) in enumerate(names):
-        if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
+        if len(found) == limit or scanned + points.scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
             return KeyHistoryPage(found, [], after)
         after = name
         if is_removed:
-            found += _last_version_if_deleted(db, history, paths.join(path, name))
+            found += points.adjust(_last_version_if_deleted(db, history, paths.join(path, name)))
     return KeyHistoryPage(found, [])
 
 
@@ -94,6 +115,7 @@ def list_recent_deletions(
     even then, because the path's history does not show its contents. ``current``: the current revision.
     """
     history, found = PathHistory(db, current), list[PastVersion]()
+    points = _RestorePoints(db)
     query = (
         "SELECT revision, path, EXISTS (SELECT 1 FROM dirent_past WHERE rev_to = revision AND gone) FROM removal"
         " WHERE revision < ? ORDER BY revision DESC"
@@ -103,7 +125,7 @@ def list_recent_deletions(
         locked = _iter_locked_removals(db, before) if history.has_locked_versions else ()
         merged = groupby(heapq.merge(rows, locked, key=itemgetter(0), reverse=True), key=itemgetter(0))
         for scanned, (revision, same) in enumerate(merged):
-            if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
+            if len(found) == limit or scanned + points.scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
                 return HistoryPage(found, [], before)
             before = revision
             count = len(found)
@@ -111,7 +133,7 @@ def list_recent_deletions(
                 if removed is None and len(found) == count:
                     found += _locked_versions_deleted_at(db, history, path, revision, limit - count)
                 elif is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
-                    found += _version_deleted_at(history, removed, revision)
+                    found += points.adjust(_version_deleted_at(history, removed, revision))
     return HistoryPage(found, [])
 
 

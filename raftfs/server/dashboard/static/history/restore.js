@@ -45,7 +45,9 @@ async function undeleteRetained(from, to, revision, missing) {
         await undelete({from: path, to: target, revision});
       } catch (error) {
         if (error.code !== "pruned") throw error;
-        if (type === "file" || !await undeleteRetained(path, target, revision, missing)) missing.push(path);
+        // A directory that has lost all its files is left out, because S3 would list it as a key.
+        const isLost = type === "file" || !(await findFiles(path, revision)).hasRetained;
+        if (isLost || !await undeleteRetained(path, target, revision, missing)) missing.push(path);
       }
     }
     query = page.next && `cursor=${encodeURIComponent(page.next)}`;
@@ -104,6 +106,48 @@ export async function restore({path, type, at}, {changed = () => {}, known = [],
   return done && choice !== "";
 }
 
+/** Restore an entry of the trash like `undeleteIfAbsent`. A revision would copy a directory that was deleted entry by
+ *  entry, and leave the original in the trash, so the last deletion at a path is requested without one. */
+async function undeleteFromTrash({path, type, at, until}) {
+  const isLast = type === "directory" && at < until - 1 && await lastRevisionOf(path, until) === undefined;
+  if (!isLast) return undeleteIfAbsent({from: path, revision: at});
+  try {
+    return await undeleteIfAbsent({from: path});
+  } catch (error) {
+    if (error.code !== "pruned") throw error;
+    const {hasRetained, hasPruned} = await findFiles(path, at);
+    if (!(hasRetained && hasPruned)) throw error; // permanently deleted files stay readable for a while
+  }
+  return undeleteIfAbsent({from: path, revision: at});
+}
+
+/** Return whether the history has retained, and whether it has pruned, any files that were below a directory at `revision`. */
+async function findFiles(path, revision) {
+  let hasRetained = false, hasPruned = false;
+  for (let query = `revision=${revision}`; query;) {
+    const page = await getRetained(`v1/dirs${encodePath(path)}?recursive&${query}`);
+    hasRetained ||= page.entries.some(({type}) => type === "file");
+    hasPruned ||= page.pruned.length > 0;
+    if (hasRetained && hasPruned) break;
+    query = page.next && `cursor=${encodeURIComponent(page.next)}`;
+  }
+  return {hasRetained, hasPruned};
+}
+
+/** Like `undeleteIfAbsent`, but a directory does not get back the entries that were deleted before it. */
+async function undeleteAsRemoved(path, revision) {
+  try {
+    return await undeleteIfAbsent({from: path, revision, as_removed: true});
+  } catch (error) { // nodes up to release 0.5.0 reject the field, but always behave that way
+    if (!error.message.includes("as_removed")) throw error;
+  }
+  return undeleteIfAbsent({from: path, revision});
+}
+
+/** Return true if an entry of the trash was deleted as part of `directory`, and is therefore restored with it. */
+const isPartOf = (entry, directory) =>
+  entry.path.startsWith(`${directory.path}/`) && directory.at < entry.until && entry.until < directory.until;
+
 /** Restore each entry as of the revision that `revisionOf(entry)` returns. Ask about the paths that are taken. */
 async function restoreEach(entries, revisionOf, isUndo) {
   const restored = [], conflicts = [];
@@ -111,7 +155,8 @@ async function restoreEach(entries, revisionOf, isUndo) {
     for (let entry = waiting.pop(); entry; entry = waiting.pop()) {
       const {path} = entry;
       await tryOrNotify(`Could not restore ${path}`, async () => {
-        const at = await revisionOf(entry), found = await undeleteIfAbsent({from: path, revision: at});
+        const at = await revisionOf(entry);
+        const found = await (isUndo ? undeleteAsRemoved(path, at) : undeleteFromTrash(entry));
         if (found) restored.push(found); else conflicts.push({...entry, at});
       });
     }
@@ -126,7 +171,11 @@ async function restoreEach(entries, revisionOf, isUndo) {
 }
 
 /** Restore entries from the trash. */
-export const restoreDeleted = entries => restoreEach(entries, entry => entry.at, false);
+export function restoreDeleted(entries) {
+  const directories = entries.filter(({type}) => type === "directory");
+  const separate = entries.filter(entry => !directories.some(directory => isPartOf(entry, directory)));
+  return restoreEach(separate, entry => entry.at, false);
+}
 
 /** Return the last revision at which an entry existed before its removal, up to revision `until`. Return undefined if
  *  the path has been unused since, because the entry is then restored with its original identity. */
