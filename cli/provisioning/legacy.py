@@ -1,4 +1,4 @@
-"""Applies the desired state to nodes of releases up to 0.3.0."""
+"""Applies the desired state to nodes of releases up to 0.4.1."""
 
 from __future__ import annotations
 
@@ -10,6 +10,16 @@ from raftfs.common import buckets
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, UpgradeUnfinished
 from raftfs.models.buckets import BucketSettings
+
+
+async def create_bucket_or_directory(client: AsyncClient, path: str, create: Callable[[], Awaitable[None]]) -> None:
+    """Create a bucket. Up to release 0.4.1, a new one has no default settings, so a plain directory is enough."""
+    try:
+        await create()
+    except (UpgradeUnfinished, InvalidRequest):
+        if ((await client.admin.cluster.status()).format or 0) >= Since.EXPENDABLE_HISTORY:
+            raise
+        await client.mkdir(path, parents=True)
 
 
 async def set_bucket_setting(client: AsyncClient, path: str, name: str, value: Any) -> None:

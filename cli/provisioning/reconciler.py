@@ -17,10 +17,11 @@ from raftfs.common import buckets, paths
 from raftfs.models import Entry, ShareEntry
 from raftfs.models.binding_conditions import is_editable, reject_editable_claims
 from raftfs.models.bucket_policy import matches, supported_access
+from raftfs.models.buckets import is_new_bucket_name
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
-from raftfs_cli.provisioning.legacy import set_bucket_setting
+from raftfs_cli.provisioning.legacy import create_bucket_or_directory, set_bucket_setting
 from raftfs_cli.terminal.history_policy import describe_policy
 
 TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
@@ -110,8 +111,25 @@ class Reconciler:
         return entry
 
     async def _create_directory(self, spec: DirectorySpec) -> None:
-        if await self._find(spec) is None:
+        if await self._find(spec) is not None:
+            return
+        if spec.is_bucket:
+            create = partial(self._create_bucket, spec)
+            await self._change("create directory", partial(create_bucket_or_directory, self._client, spec.path, create))
+        else:
             await self._change("create directory", partial(self._client.mkdir, spec.path, parents=True))
+
+    async def _create_bucket(self, spec: DirectorySpec) -> None:
+        """Create a bucket with the defaults for what the file leaves open. Later steps apply its settings."""
+        name = spec.path[1:]
+        has_default = spec.expendable_history is None and not (spec.versioning or spec.object_lock)
+        if is_new_bucket_name(name):
+            await self._client.buckets.create(name, expendable_history=has_default or None)
+            return
+        async with self._client.transaction() as changes:  # the route accepts only the names that AWS allows
+            changes.mkdir(spec.path)
+            changes.configure_bucket(name, expendable_history=has_default or None)
+            changes.set_metadata(spec.path, buckets.CREATION_MARK)
 
     async def _apply_versioning(self, spec: DirectorySpec) -> None:
         wanted = True if spec.object_lock and spec.is_bucket else spec.versioning

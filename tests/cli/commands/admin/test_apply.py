@@ -85,7 +85,24 @@ def test_what_the_file_does_not_mention_stays(raftfs: Raftfs, fs: Client) -> Non
     converge(raftfs, '[[directories]]\npath = "/kept"\nquota_bytes = "unlimited"\nrules = [{id = "a", expire = "9d"}]')
     assert (fs.admin.quotas.show("/kept").files_max, fs.admin.quotas.show("/kept").bytes_max) == (5, None)
     assert fs.admin.lifecycle.show("/kept").rules == [other, LifecycleRule(id="a", expire_s=9 * 86_400)]
+    assert not fs.buckets.show("kept").expendable_history
     assert "/kept" in [share.path for share in fs.shares.list()]
+
+
+@pytest.mark.parametrize("name", ["declared", "Not_For_AWS"])
+def test_new_bucket_gets_the_same_defaults_as_from_the_library(raftfs: Raftfs, fs: Client, name: str) -> None:
+    control = fs.buckets.create(f"control-{len(name)}")
+    assert converge(raftfs, f'[[directories]]\npath = "/{name}"') == ["create directory"]
+    assert fs.buckets.show(name).expendable_history
+    assert fs.stat(f"/{name}").metadata == fs.stat(f"/{control.name}").metadata
+
+
+@pytest.mark.parametrize("setting", ["expendable_history = false", "versioning = true", "object_lock = true"])
+def test_settings_of_a_new_bucket_override_the_default(raftfs: Raftfs, fs: Client, setting: str) -> None:
+    name = f"with-{setting[:6]}"
+    converge(raftfs, f'[[directories]]\npath = "/{name}"\n{setting}')
+    assert not fs.buckets.show(name).expendable_history
+    fs.buckets.delete(name)
 
 
 def test_public_access_changes_in_every_direction(raftfs: Raftfs, fs: Client) -> None:
