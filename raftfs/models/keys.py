@@ -50,7 +50,9 @@ class DeletedKeys(_Response):
 
 
 class DirectoryKeyRequest(_Request):
-    """The body of ``POST /v1/directory-keys``. The directory gets exactly this ``metadata`` and ``public`` flag."""
+    """The body of ``POST /v1/directory-keys``. The directory gets this ``metadata`` and ``public`` flag. Of its former
+    metadata, it keeps only the mode and owner.
+    """
 
     path: str
     metadata: dict[str, str]

@@ -86,6 +86,13 @@ def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
     )
 
 
+def ownership_of(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return the mode, owner and group in the metadata. An application's own use of these keys is left out."""
+    found = read_attributes(metadata)
+    values = {MODE: found.mode, UID: found.uid, GID: found.gid}
+    return {name: metadata[name] for name, value in values.items() if value is not None}
+
+
 def modification_ms(metadata: Mapping[str, str], stored_ms: int) -> int:
     """Return the modification time to display: the preserved mtime if it is a valid date, otherwise ``stored_ms``."""
     time_ns = _read_mtime(metadata) if metadata else None

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from raftfs import errors
+from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.http.request import AuditedItem
 from raftfs.common.paths import normalize
@@ -16,6 +19,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.key_deletion import KeyDeletions, KeyOutcome
+from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state.commands import DeleteKeys, KeyDeletion, PutDirectoryKey
 
 
@@ -67,9 +71,22 @@ class KeyRoutes(RouteGroup):
         check_metadata(body.metadata)
         condition = to_object_condition(body.condition)
         command = command_from(PutDirectoryKey, body, path=normalize(body.path), condition=condition)
-        response = entry_response(await self.service.proposer.write(command, write))
+        proposer = self.service.proposer
+        if proposer.caught_up_term is None:  # it may lack the directory's mode
+            await proposer.read_barrier_as_leader(write)
+        request_hash = request_fingerprint(command)
+        command = self._with_ownership(command)
+        result = await proposer.propose(command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
+        response = entry_response(result)
         response.headers.update(bucket_headers(self.service.bucket_cache, command.path))
         return response
+
+    def _with_ownership(self, command: PutDirectoryKey) -> PutDirectoryKey:
+        """Add the directory's mode and owner, because the command replaces all metadata."""
+        present = self.service.reader.stat(command.path)
+        if present is None:
+            return command
+        return replace(command, metadata=ownership_of(present.metadata) | command.metadata)
 
 
 def _parse_key(key: shapes.KeyToDelete) -> KeyDeletion:

@@ -171,3 +171,19 @@ def test_ls_and_find_use_the_preserved_time(place: TargetFile, capfd: pytest.Cap
     listed = [(line.split()[3][:4], line.split()[-1]) for line in output("ls", "-lt", top)]
     assert listed == [(time.strftime("%Y"), "nonsense"), ("2020", "mc"), ("2001", "f")]
     assert output("find", top, "--age", "+30") == [f"{top}/f", f"{top}/mc"]
+
+
+PRIVATE_DIRECTORY = {"mode": "042700", "uid": "1000", "gid": "100"}
+
+
+def test_writing_a_directory_key_keeps_mode_and_owner(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    s3.put_object(Bucket=bucket, Key="d/f")
+    endpoint.fs.set_metadata(f"/{bucket}/d", PRIVATE_DIRECTORY | {"old": "1"})
+    s3.put_object(Bucket=bucket, Key="d/")
+    assert s3.head_object(Bucket=bucket, Key="d/")["Metadata"] == PRIVATE_DIRECTORY
+    s3.copy_object(Bucket=bucket, Key="d/", CopySource=f"{bucket}/d/f")
+    assert s3.head_object(Bucket=bucket, Key="d/")["Metadata"] == PRIVATE_DIRECTORY
+    s3.copy_object(
+        Bucket=bucket, Key="d/", CopySource=f"{bucket}/d/", MetadataDirective="REPLACE", Metadata={"uid": "7"}
+    )
+    assert s3.head_object(Bucket=bucket, Key="d/")["Metadata"] == PRIVATE_DIRECTORY | {"uid": "7"}

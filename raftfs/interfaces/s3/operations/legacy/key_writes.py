@@ -14,6 +14,7 @@ from raftfs import errors
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.common import paths
+from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.interfaces.s3.call import S3Call, translate_write_errors
 from raftfs.interfaces.s3.conditions import WriteCondition, write_condition
 from raftfs.interfaces.s3.protocol.errors import S3Error
@@ -112,13 +113,15 @@ async def commit_once(
 
 
 async def put_directory(call: S3Call, new: Mapping[str, str], condition: WriteCondition) -> OperationResult:
-    """Give the directory of a key that ends with a slash the metadata ``new``."""
+    """Give the directory of a key that ends with a slash the metadata ``new``, besides its mode and owner."""
     while True:
         try:
             present = await call.for_lookups().store.stat(call.path)
         except (errors.NotFound, errors.NotADirectory):
             present = None
-        old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
+        old: dict[str, str | None] = {}
+        if present is not None:
+            old = dict.fromkeys(present.metadata) | ownership_of(present.metadata)
         seen = None if present is None else present.revision
         # Conditional on the lookup, or the metadata and the ACL of a concurrent put would remain.
         operations: list[Operation] = [
