@@ -274,6 +274,7 @@ EXEMPT_CONSTANTS = {
     "queries/history_gaps": {"HISTORY_GAP_ROWS_MIN", "HISTORY_GAPS_MAX"},
     "tables/pieces": {"CHUNK_BYTES"},
     "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
+    "queries/gradual_deletion": {"UNDELETE_ROWS_MAX", "GRADUAL_DELETION_ROWS_MAX", "GRADUAL_DELETION_PAUSE_S"},
     "storage/repacking": {
         "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS_MIN",
         "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
