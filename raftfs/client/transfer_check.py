@@ -1,7 +1,7 @@
 """The check of ``raftfs doctor`` that writes several MiB, and downloads them from every member and frontend.
 
 The data is an upload that is never committed. It takes the same route as a file in both directions, but is not part of
-the tree, so the history, watchers, backups, standbys, quotas and object lock never see it.
+the tree, so the history, watchers, backups, standbys and object lock never see it.
 """
 
 from __future__ import annotations

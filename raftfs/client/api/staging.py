@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final, Self
 
@@ -12,7 +13,9 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads, send_staging_request
+from raftfs.common import paths
 from raftfs.common.net.tokens import part_name
+from raftfs.common.protocol.headers import EXACT_COPY
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.models.transactions import FilePart
@@ -36,15 +39,25 @@ class _UploadBatch:
 class ContentStager:
     """Uploads file contents ahead of the request that commits them. In ``async with``, call ``send`` for each file,
     then ``flush_last_batch``, then send that request. If the block fails, the uploads are discarded. ``timeout_s``
-    limits each upload."""
+    limits each upload. ``is_exact_copy``: that request is exempt from quotas."""
 
-    def __init__(self, transport: Transport, owner: Owner | None = None, *, timeout_s: float | None = None) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        owner: Owner | None = None,
+        *,
+        timeout_s: float | None = None,
+        is_exact_copy: bool = False,
+    ) -> None:
+        self._headers = {EXACT_COPY: "true"} if is_exact_copy else {}
         self._timeout_s = timeout_s
         self._transport = transport
         self._uploads = PrivateUploads(transport, owner)
         self._resumable_names: list[str] = []
         self._batch: _UploadBatch | None = None
         self._supports_batches = True  # False for servers of an older release
+        self._batched_paths: dict[str, str] = {}  # directory → one of its batched files
+        self._uncharged_bytes = Counter[str]()  # directory → its batched bytes, minus the batches sent under its path
 
     async def __aenter__(self) -> Self:
         return self
@@ -83,7 +96,7 @@ class ContentStager:
             "/v1/uploads",
             _NO_CONTENT,
             {"path": path},
-            {},
+            self._headers,
             body,
             mutation=True,
             is_transfer=True,
@@ -93,17 +106,27 @@ class ContentStager:
         await send_staging_request(self._transport, request)
         return upload.name
 
+    def _choose_batch_path(self, batch: _UploadBatch) -> str:
+        """A whole batch counts toward the quotas of one path. Choose it so that each directory gets about its share."""
+        for path, data in batch.contents:
+            directory = paths.split(path)[0]
+            self._batched_paths[directory] = path
+            self._uncharged_bytes[directory] += len(data)
+        [(chosen, _)] = self._uncharged_bytes.most_common(1)
+        self._uncharged_bytes[chosen] -= sum(len(data) for _, data in batch.contents)
+        return self._batched_paths[chosen]
+
     async def _send_batch(self, batch: _UploadBatch) -> None:
         if self._supports_batches:
             sizes = ",".join(str(len(data)) for _, data in batch.contents)
-            query = {"path": batch.contents[0][0], "upload": batch.name, "sizes": sizes}
+            query = {"path": self._choose_batch_path(batch), "upload": batch.name, "sizes": sizes}
             body = BytesBody(b"".join(data for _, data in batch.contents))
             request = Request(
                 "PUT",
                 "/v1/uploads",
                 _NO_CONTENT,
                 query,
-                {},
+                self._headers,
                 body,
                 mutation=True,
                 is_transfer=True,

@@ -410,7 +410,9 @@ class TransactionMixin(ListingMixin):
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         if asked._spares_settings:
             headers[SPARES_SETTINGS] = "true"
-        async with ContentStager(self._transport, timeout_s=timeout) as stager:
+        is_import = any(isinstance(one, WriteOperation) and one.imported is not None for one in asked.operations)
+        is_exact_copy = is_import or asked.marker is not None
+        async with ContentStager(self._transport, timeout_s=timeout, is_exact_copy=is_exact_copy) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
 
             async def send() -> TransactionResult:

@@ -66,6 +66,9 @@ AUTHOR: Final = "Raftfs-Author"
 STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
 """Declares that the ``revision`` of each slice in a request is a point in time, and not the revision of a file."""
 
+EXACT_COPY: Final = "Raftfs-Exact-Copy"
+"""Marks staged data of a restore, an import or a replicator, which quotas do not limit. Ignored without ``admin:/``."""
+
 SPARES_SETTINGS: Final = "Raftfs-Spares-Settings"
 """Rejects a transaction that removes a directory with settings of its own. Not part of the public API."""
 

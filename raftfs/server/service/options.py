@@ -46,3 +46,4 @@ class WriteOptions(Struct, frozen=True):
     ack: Ack = "quorum"
     may_confuse_revisions: bool = False
     spares_settings: bool = False  # see ``headers.SPARES_SETTINGS``
+    is_exact_copy: bool = False  # see ``headers.EXACT_COPY``

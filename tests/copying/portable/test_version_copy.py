@@ -128,7 +128,7 @@ async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clust
     await app.write("/bucket/empty", b"")
     await app.write("/plain/file", large, parents=True)
     await source.history.tag(KEY, first.version_id, {"k": "v"})
-    await target.admin.quotas.set("/bucket", files_max=1)
+    await target.admin.quotas.set("/bucket", files_max=1, bytes_max=1)
 
     assert await copy(source, target) == WriteTotals(written=7, written_bytes=2 * len(large) + 10)
     copied = await describe(target)

@@ -171,7 +171,7 @@ async def upload_missing_chunks(
     if not runs:
         return contents
     renewer.start()
-    async with ContentStager(target.client._transport, renewer.owner) as stager:
+    async with ContentStager(target.client._transport, renewer.owner, is_exact_copy=True) as stager:
 
         async def send(run: tuple[list[Slice | Held], int, _ConsecutiveChunksBody]) -> None:
             parts, number, body = run

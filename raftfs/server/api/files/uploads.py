@@ -20,6 +20,7 @@ from raftfs.common.http.request import is_digits
 from raftfs.common.http.response import http_date
 from raftfs.common.net.tokens import make_upload_name, part_name
 from raftfs.common.paths import normalize
+from raftfs.common.protocol.headers import EXACT_COPY
 from raftfs.common.protocol.upload_names import UPLOAD_NAME
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.server.api.protocol.body_headers import reject_content_range, reject_encoded_body
@@ -217,7 +218,14 @@ class UploadRoutes(RouteGroup):
                 headers=(_OFFSET, *_STATE_HEADERS),
             )
         },
-        raises=(errors.Conflict, errors.NotFound, errors.IsADirectory, errors.Pruned, errors.UploadNotFound),
+        raises=(
+            errors.Conflict,
+            errors.NotFound,
+            errors.IsADirectory,
+            errors.Pruned,
+            errors.UploadNotFound,
+            errors.QuotaExceeded,
+        ),
     )
     def stage_data(self, request: Request) -> PreparedWrite:
         name, offset = parse_upload_options(request.query)
@@ -234,6 +242,8 @@ class UploadRoutes(RouteGroup):
 
         async def run() -> Response:
             uploads, write = self.service.uploads, parse_write_options(request)
+            if EXACT_COPY in request.headers:
+                write = msgspec.structs.replace(write, is_exact_copy=True)
             if patched is not None:
                 patches = await request.body.read_all(limits.BUFFERED_BODY_BYTES_MAX)
                 progress = await self.service.upload_patcher.append(name, normalize(path), patched, patches, write)

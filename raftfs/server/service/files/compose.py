@@ -29,6 +29,7 @@ from raftfs.server.service.authorization import has_role, require_role, require_
 from raftfs.server.service.files.patch_compaction import PatchCompactor, may_be_due_after, patch_series_fill_ratio
 from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
 from raftfs.server.service.files.uploading.copy_ranges import RangeCopier, SourceRange
+from raftfs.server.service.files.uploading.quota_allowance import UploadClaim
 from raftfs.server.service.files.uploading.uploads import UploadProgress, UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import without_in_place
@@ -109,13 +110,19 @@ class FileComposer:
     async def stage_copy(self, name: str, path: str, source: Slice, write: WriteOptions) -> UploadProgress:
         """Copy a slice into the named upload, which then holds its chunks. Raises the errors of ``compose``."""
         require_role("put", path)
-        async with self._uploads.take_exclusive_access(name), self._uploads.acquire_upload_slot(write):
+        async with (
+            self._uploads.take_exclusive_access(name),
+            self._uploads.allowance.claim(path, name, write, source.length) as claim,
+            self._uploads.acquire_upload_slot(write),
+        ):
             for _ in range(limits.COMPOSE_TRIES_MAX - 1):
                 with suppress(Conflict, Pruned):  # the source was compacted or deleted in the meantime
-                    return await self._attempt_staged_copy(name, path, source, write)
-            return await self._attempt_staged_copy(name, path, source, write)
+                    return await self._attempt_staged_copy(name, path, source, claim, write)
+            return await self._attempt_staged_copy(name, path, source, claim, write)
 
-    async def _attempt_staged_copy(self, name: str, path: str, source: Slice, write: WriteOptions) -> UploadProgress:
+    async def _attempt_staged_copy(
+        self, name: str, path: str, source: Slice, claim: UploadClaim, write: WriteOptions
+    ) -> UploadProgress:
         uploads = self._uploads
         await self._proposer.read_barrier_as_leader(write)
         await uploads.verifier.verify([name], write)
@@ -128,6 +135,10 @@ class FileComposer:
                 return uploads.peek_progress(name)
             await self._proposer.propose(UploadAbort(earlier.id), timeout_s=write.timeout_s)
         await self._compact_patched_sources([copied], self._proposer.timeout_s(write.timeout_s))
+        if earlier is not None and earlier.path != path:  # the claim was for the upload that has just been aborted
+            claim.path = path
+            claim.size = 0
+        await uploads.allowance.extend(claim, length)
         async with self._sender.memory.hold(3 * limits.CHUNK_BYTES):
             upload = await uploads.start(path, write, name)
             await self._copier.copy_to_upload(upload, [copied], write, limits.COMPOSE_WRITTEN_BYTES_MAX)

@@ -66,10 +66,14 @@ class UploadSummary(NamedTuple):
     id: int
     name: str | None
     expires_at_ms: int
+    size: int
 
 
-def summarize_uploads(db: sqlite3.Connection) -> list[UploadSummary]:
-    return [UploadSummary(*row) for row in db.execute("SELECT id, name, expires_at_ms FROM upload")]
+def summarize_uploads(db: sqlite3.Connection, path: str = paths.ROOT) -> list[UploadSummary]:
+    """Return the uploads at or below ``path``. This scans all uploads."""
+    prefix = paths.join(path, "")
+    query = "SELECT id, name, expires_at_ms, offset FROM upload WHERE path = ? OR substr(path, 1, ?) = ?"
+    return [UploadSummary(*row) for row in db.execute(query, (path, len(prefix), prefix))]
 
 
 def load_last_activity_ms(db: sqlite3.Connection, upload_ids: Sequence[int]) -> dict[int, int]:

@@ -21,3 +21,18 @@ async def test_quotas_are_listed_page_by_page(api: ApiDriver, url: str) -> None:
     assert (await api("GET", "quotas?limit=0"))[0] == 400
     async with AsyncClient(url) as client:
         assert [one.path for one in await client.admin.quotas.list()] == ["/a", "/b", "/ä <b>"]
+
+
+async def test_a_transaction_stages_the_successors_of_all_files_in_full_directories(url: str) -> None:
+    data = bytes(2**18)
+    async with AsyncClient(url) as client:
+        for directory in ("/a", "/b"):
+            await client.write(f"{directory}/old", data * 12, parents=True)
+            await client.admin.quotas.set(directory, bytes_max=len(data) * 12)
+        async with client.transaction() as tx:
+            tx.remove("/a/old")
+            tx.remove("/b/old")
+            for number in range(12):  # every batch starts with a file of /a
+                tx.write(f"/a/{number}", data)
+                tx.write(f"/b/{number}", data)
+        assert [quota.files for quota in await client.admin.quotas.list()] == [12, 12]

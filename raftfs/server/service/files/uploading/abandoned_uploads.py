@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 from raftfs import errors, limits
 from raftfs.common.protocol.upload_names import PartNames, multipart_id_of_part, multipart_name, private_owner
 from raftfs.common.wording import plural
+from raftfs.server.service.caller import NODE, CallerScope
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.proposals import Proposer
@@ -160,10 +161,19 @@ class AbandonedUploadReaper:
             await self._proposer.propose(_NO_OP)
         confirmed = [one.id for one in await self._search() if one.id in due and self._is_due(one)]
         self._condemned -= due.difference(confirmed)
-        for first in range(0, len(confirmed), _ABORTS_AT_ONCE):
-            await asyncio.gather(*(self._abort(one, term) for one in confirmed[first : first + _ABORTS_AT_ONCE]))
+        await self._abort_all(confirmed, term)
         if confirmed:
             _log.info("aborted %s that nobody can resume", plural(len(confirmed), "unfinished upload"))
+
+    async def abort_obsolete_parts(self, uploads: Sequence[int], term: int) -> None:
+        """Abort the result of ``find_obsolete_parts`` now, for a request that needs its share of a quota. Raises only
+        errors with the outcome not_applied, because that request has changed nothing."""
+        with CallerScope(NODE), suppress(errors.UnknownOutcome):
+            await self._abort_all(uploads, term)
+
+    async def _abort_all(self, uploads: Sequence[int], term: int) -> None:
+        for first in range(0, len(uploads), _ABORTS_AT_ONCE):
+            await asyncio.gather(*(self._abort(one, term) for one in uploads[first : first + _ABORTS_AT_ONCE]))
 
     async def _abort(self, upload: int, term: int) -> None:
         if self._consensus.term != term:
@@ -183,7 +193,7 @@ def _search_state(reader: Reader) -> tuple[set[int], list[_Candidate]]:
     names = {one.name for one in uploads if one.name is not None}
     acknowledged = _acknowledged_parts(uploads)
     candidates = []
-    for upload, name, _ in uploads:
+    for upload, name, *_ in uploads:
         if name is None:
             candidates.append(_Candidate(upload, None, f"#{upload}", _ORPHANED_UPLOAD_IDLE_S))
         elif (owner := private_owner(name)) is not None:
@@ -195,6 +205,21 @@ def _search_state(reader: Reader) -> tuple[set[int], list[_Candidate]]:
         elif (part := PartNames.parse(name)) is not None and part not in acknowledged:
             candidates.append(_Candidate(upload, name, name, limits.PRIVATE_UPLOAD_IDLE_S))
     return {one.id for one in uploads}, candidates
+
+
+def find_obsolete_parts(uploads: Sequence[UploadSummary]) -> list[int]:
+    """Return the record and the data of each recorded part that was sent again, or whose multipart upload has ended. No
+    later command makes these needed. All uploads of a multipart upload have one path, so those of a subtree suffice."""
+    ids = {one.name: one.id for one in uploads if one.name is not None}
+    acknowledged = _acknowledged_parts(uploads)
+    obsolete = []
+    for name in ids:
+        part = PartNames.parse(name)
+        if part is None or name != part.record or part.data not in ids:
+            continue
+        if part not in acknowledged or multipart_name(part.multipart_id) not in ids:
+            obsolete += [ids[part.record], ids[part.data]]
+    return obsolete
 
 
 def _acknowledged_parts(uploads: Sequence[UploadSummary]) -> set[PartNames]:

@@ -224,16 +224,18 @@ class ChunkWriter:
     ``upload``: the upload's id, once known. ``tail``: its chunks after the last multiple of CHUNK_BYTES. ``file_size``:
     None if the file ends with the body. ``keep_partial``: retain the received bytes if the body is interrupted.
     ``checksum`` is fed all bytes in order; then ``verify`` is called, and nothing enters the log before it returns.
+    ``admit`` gets the end offset of each chunk before that is stored, and may reject it.
     """
 
     def __init__(
         self, sender: ChunkSender, body: UploadBody, write: WriteOptions, upload: asyncio.Future[int], *,
         tail: list[ChunkAtOffset], file_size: int | None, keep_partial: bool, checksum: hashlib._Hash | None = None,
-        verify: Callable[[], None] | None = None,
+        verify: Callable[[], None] | None = None, admit: Callable[[int], Awaitable[None]],
     ) -> None:  # fmt: skip
         self._sender, self._body, self._write, self._upload = sender, body, write, upload
         self._file_size, self._keep_partial = file_size, keep_partial and verify is None
         self._tail = tail
+        self._admit = admit
         self._checksum, self._verify = checksum, verify
         self._checksum_lock = asyncio.Lock()
         self._is_body_read = False  # no chunk follows the one being sent
@@ -241,7 +243,7 @@ class ChunkWriter:
 
     async def run(self) -> int:
         """Write the body, and return the upload's id once the body is durable. Raises IncompleteBody, TooLarge,
-        Overloaded, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
+        Overloaded, StorageFull or Unavailable (all not applied), or the error of ``verify`` or ``admit``."""
         with self._sender.unwrap_exception_group():
             async with asyncio.TaskGroup() as chunks:
                 broken = await self._split_and_send_body(chunks)
@@ -293,6 +295,7 @@ class ChunkWriter:
             data, broken = await receive_chunk(
                 self._body, size, memory, self._sender.start_chunk_timer(), keep_partial=self._keep_partial
             )
+            await self._admit(offset + len(data))
         except BaseException:
             release()
             raise

@@ -36,7 +36,11 @@ class UploadPatcher:
         """Add the patched range to the upload ``name``, at the same offset. A retry continues where the earlier request
         ended. Raises InvalidRequest, UploadNotFound, Conflict if the upload is too short, and the errors of ``put``."""
         require_role("put", path)
-        async with self._uploads.take_exclusive_access(name), self._uploads.acquire_upload_slot(write):
+        async with (
+            self._uploads.take_exclusive_access(name),
+            self._uploads.allowance.claim(path, name, write, source.stop),
+            self._uploads.acquire_upload_slot(write),
+        ):
             for _ in range(limits.COMPOSE_TRIES_MAX - 1):
                 with suppress(Conflict):  # a command of an earlier request was still in the log
                     return await self._attempt(name, path, source, patches, write)

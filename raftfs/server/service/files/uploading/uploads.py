@@ -10,8 +10,10 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
+from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
@@ -42,6 +44,7 @@ from raftfs.server.service.files.uploading.chunk_writer import (
     interrupted_upload_error,
     write_small_uploads,
 )
+from raftfs.server.service.files.uploading.quota_allowance import QuotaAllowance
 from raftfs.server.service.files.uploading.resumed_uploads import ResumedUploadVerifier
 from raftfs.server.service.files.uploading.single_chunk import SingleChunkWriter
 from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, ReceivedChunk, receive_chunk
@@ -49,6 +52,7 @@ from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
 from raftfs.server.service.required_actions import is_bucket_missing
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state.chunks.uploads import find_upload, load_last_upload_chunks
 from raftfs.server.state.commands import (
     Append,
@@ -89,6 +93,7 @@ class UploadService:
     def __init__(
         self,
         context: ServiceContext,
+        thread: DatabaseReaderThread,
         proposer: Proposer,
         sender: ChunkSender,
         single_chunks: SingleChunkWriter,
@@ -97,6 +102,7 @@ class UploadService:
     ) -> None:
         self.verifier = verifier
         self.reaper = AbandonedUploadReaper(context, proposer)
+        self.allowance = QuotaAllowance(context, thread, proposer, self.reaper)
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
         self._single_chunks = single_chunks
         self._background, self._reader = context.background, context.reader
@@ -284,35 +290,39 @@ class UploadService:
         require_offset(existing, body)
         await self._reject_early_if_commit_fails(command, size, sha256, write)
         self._proposer.require_write_can_be_acked(write)
-        # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
-        # before the id is known, the upload must still be aborted.
-        upload = self._background.spawn(self.start(command.path, write, name, existing), f"upload to {command.path}")
-        try:
-            checksum = None if sha256 is None else await self._hash_existing_bytes(existing)
-            upload_id = await ChunkWriter(
-                self._sender,
-                body,
-                write,
-                upload,
-                tail=self._chunks_after_last_boundary(existing),
-                file_size=size,
-                keep_partial=name is not None,
-                checksum=checksum,
-            ).run()
-            if name is not None and more:
-                if checksum is not None:
-                    lru_put(self._hashes, upload_id, (body.position, checksum), limits.UPLOADS_VERIFIED_MAX)
-                return Result(Code.OK, 0, upload=self._get_upload(name))
-            if checksum is not None and sha256 is not None:
-                check_digest("sha-256", checksum.digest(), sha256)
-            return await self.commit_upload(
-                upload_id, msgspec.structs.replace(command, size=body.position), write, sha256
+        async with self.allowance.claim(command.path, name, write, body.size) as claim:
+            # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
+            # before the id is known, the upload must still be aborted.
+            upload = self._background.spawn(
+                self.start(command.path, write, name, existing), f"upload to {command.path}"
             )
-        except BaseException as error:
-            # Safe even if the commit has an unknown outcome: the log orders the two, and only one can succeed.
-            if name is None or is_permanent_error(error):
-                self.abort(upload)
-            raise
+            try:
+                checksum = None if sha256 is None else await self._hash_existing_bytes(existing)
+                upload_id = await ChunkWriter(
+                    self._sender,
+                    body,
+                    write,
+                    upload,
+                    tail=self._chunks_after_last_boundary(existing),
+                    file_size=size,
+                    keep_partial=name is not None,
+                    checksum=checksum,
+                    admit=partial(self.allowance.extend, claim),
+                ).run()
+                if name is not None and more:
+                    if checksum is not None:
+                        lru_put(self._hashes, upload_id, (body.position, checksum), limits.UPLOADS_VERIFIED_MAX)
+                    return Result(Code.OK, 0, upload=self._get_upload(name))
+                if checksum is not None and sha256 is not None:
+                    check_digest("sha-256", checksum.digest(), sha256)
+                return await self.commit_upload(
+                    upload_id, msgspec.structs.replace(command, size=body.position), write, sha256
+                )
+            except BaseException as error:
+                # Safe even if the commit has an unknown outcome: the log orders the two, and only one can succeed.
+                if name is None or is_permanent_error(error):
+                    self.abort(upload)
+                raise
 
     def _starts_new_part(self, name: str, body: UploadBody) -> bool:
         """Return True if the body is the first for a part of a multipart upload, as far as any committed entry shows.
@@ -435,10 +445,19 @@ class UploadService:
                         require_offset(upload, UploadBody(data, len(data)))
                         missing.append(SmallUpload(part, upload, data))
             if missing:
-                async with self.acquire_upload_slot(write):
-                    await write_small_uploads(
-                        self._sender, missing, write, lambda one: self.start(path, write, one.name, one.upload)
-                    )
+                await self._write_batch(path, missing, write)
+
+    async def _write_batch(self, path: str, batch: Sequence[SmallUpload], write: WriteOptions) -> None:
+        sizes = Counter[str]()
+        for one in batch:
+            sizes[path if one.upload is None else one.upload.path] += len(one.data)
+        async with AsyncExitStack() as claims:
+            for destination, size in sizes.items():
+                await claims.enter_async_context(self.allowance.claim(destination, None, write, size))
+            async with self.acquire_upload_slot(write):
+                await write_small_uploads(
+                    self._sender, batch, write, lambda one: self.start(path, write, one.name, one.upload)
+                )
 
     # Planned uploads: the plan describes the resulting file, and the last byte commits it. The commit uses an
     # idempotency key derived from the upload's name, so a client that missed the response can retry. If the commit is
@@ -481,17 +500,19 @@ class UploadService:
             write = _with_upload_ack_mode(upload, write)
             self._proposer.require_write_can_be_acked(write)
             upload_id = self._background.spawn(self.start(upload.path, write, name, upload), f"upload to {upload.path}")
-            await ChunkWriter(
-                self._sender,
-                body,
-                write,
-                upload_id,
-                tail=self._chunks_after_last_boundary(upload),
-                file_size=body.size_max,
-                keep_partial=True,
-                checksum=checksum,
-                verify=verify,
-            ).run()
+            async with self.allowance.claim(upload.path, name, write, body.size) as claim:
+                await ChunkWriter(
+                    self._sender,
+                    body,
+                    write,
+                    upload_id,
+                    tail=self._chunks_after_last_boundary(upload),
+                    file_size=body.size_max,
+                    keep_partial=True,
+                    checksum=checksum,
+                    verify=verify,
+                    admit=partial(self.allowance.extend, claim),
+                ).run()
             return await self._commit_if_complete(self._reader.run_query(find_upload, name) or upload, write)
 
     async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> UploadProgress:
