@@ -21,6 +21,7 @@ RELEASES = {
     5: "85db05826de55bce4b4c1aef90e0fdc3a775d0e6",
     6: "433096a1cafc53173423fea696c1de121bdf2ae7",
     7: "1eb2e182fe5da3667e4ebb97e8f488a08793e4cd",
+    8: "d351b4c42633bf9b10a37c3d9f6fa8c138f31ce7",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
 PREVIOUS = max(RELEASES)
