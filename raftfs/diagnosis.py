@@ -255,6 +255,9 @@ _STANDBY_DIVERGED: Final = ProblemTemplate(
     "replication",
     "`raftfs replicate status` with --from and --to shows how to keep or discard the changes that only the standby has",
 )
+_READER_DELAYS_ERASURE: Final = ProblemTemplate(
+    "warning", "erasure", "wait for that reader, stop it, or end its open files with `raftfs token revoke`"
+)
 _ERASURE_BLOCKED: Final = ProblemTemplate(
     "warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress"
 )
@@ -637,6 +640,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
         *_find_state_divergence(probes),
         *_find_data_format_problems(best),
         *_find_witness_problems(best),
+        *_find_delaying_readers(best),
         *_find_mixed_releases(probes),
         *_find_clock_skew(probes),
     ]
@@ -813,6 +817,13 @@ def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     if goal is None or member.complete_index is None or member.applied_index is None:
         return False
     return goal <= member.complete_index < member.applied_index
+
+
+def _find_delaying_readers(best: ClusterStatus) -> Iterator[HealthProblem]:
+    """A reader that only delays pruning is normal. If it fills a disk, the advice for that disk says so."""
+    for reader in best.readers:
+        if reader.delays == "erasure":
+            yield _READER_DELAYS_ERASURE.make_problem("cluster", reader.describe())
 
 
 def _find_witness_problems(best: ClusterStatus) -> Iterator[HealthProblem]:

@@ -45,7 +45,8 @@ SECTIONS = {
         "withheld_total": "The number and size of the withheld versions.",
         "forgotten": "The versions and deletions that the history of a path must omit.",
         "marker_id": "The version ID of the delete markers that each revision created.",
-        "snapshot": "The named revisions that pruning spares, including read holds.",
+        "snapshot": "The named revisions that pruning spares, including the read holds of directories.",
+        "read_hold": "The files that slow readers still need.",
     },
     "Revisions and time": {
         "meta": "The applied log position, the state hash, the state's time and the counters.",

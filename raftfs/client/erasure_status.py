@@ -12,9 +12,11 @@ class ErasureTracker:
 
     def __init__(self) -> None:
         self._target_index: int | None = None  # in the Raft log
+        self._reader_lines: dict[tuple[str, str], str] = {}  # as first seen, so that a growing age is no news
 
     def describe_pending_members(self, status: ClusterStatus) -> list[str]:
-        """Return a line for each member that is still erasing. Raises UpgradeUnfinished if the cluster cannot erase."""
+        """Return a line for each member that is still erasing, and for each reader that it waits for. Raises
+        UpgradeUnfinished if the cluster cannot erase."""
         members = status.members
         if status.format and all(member.erased_index is None for member in members):
             raise UpgradeUnfinished(
@@ -26,4 +28,10 @@ class ErasureTracker:
         if self._target_index is None:
             return [f"{member.id}: unreachable" for member in members if not member.reachable]
         lagging = [member for member in members if (member.erased_index or 0) < self._target_index]
-        return [f"{one.id}: {one.erasing or ('checking' if one.reachable else 'unreachable')}" for one in lagging]
+        if not lagging:
+            return []
+        lines = [f"{one.id}: {one.erasing or ('checking' if one.reachable else 'unreachable')}" for one in lagging]
+        for reader in status.readers:
+            if reader.delays == "erasure":
+                lines.append(self._reader_lines.setdefault((reader.token, reader.path), reader.describe()))
+        return lines

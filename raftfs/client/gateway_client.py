@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
@@ -200,13 +200,19 @@ class GatewayClient(AsyncClient):
             raise parse_error(response.status, response.headers, body, url)
         return body
 
-    async def report_local_reads(self, results: Mapping[str, int], size: int, revisions: Iterable[int]) -> None:
+    async def report_local_reads(self, results: Mapping[str, int], size: int) -> None:
         query = {
             "results": ".".join(f"{result}-{count}" for result, count in results.items()),
             "bytes": str(size),
-            "revisions": ".".join(map(str, revisions)),
         }
-        request = Request("GET", HEARTBEAT_TARGET, _NO_CONTENT, query=query, timeout_s=limits.HOLD_GRACE_S / 3)
+        await self._send_heartbeat(query)
+
+    async def hold_local_download(self, path: str, revision: int, key: str) -> None:
+        """Protect a version for HOLD_GRACE_S. ``key``: the digest of its reader's token."""
+        await self._send_heartbeat({"path": path, "revisions": str(revision), "keys": key})
+
+    async def _send_heartbeat(self, query: dict[str, str]) -> None:
+        request = Request("GET", HEARTBEAT_TARGET, _NO_CONTENT, query=query, timeout_s=limits.HOLD_GRACE_S / 6)
         await self._transport.send(request, read_response)
 
     def track_members(self) -> None:

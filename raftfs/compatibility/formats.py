@@ -77,3 +77,5 @@ class Since:
     EXPENDABLE_HISTORY: Final = 8  # the bucket setting, whose key is ordinary metadata in earlier formats
     KEY_COMMANDS: Final = 8  # one command for each S3 operation on a key, including its implicit directories
     RECORDED_ID_CHANGES: Final = 8  # backups and standbys learn of a kept version's new ID
+
+    HOLDS_OF_PATHS: Final = 9  # a read hold keeps one file or directory, not the whole tree

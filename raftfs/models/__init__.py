@@ -928,6 +928,28 @@ class NodeReport(_Response):
     encryption_problem: str | None = None
 
 
+class ReaderReport(_Response):
+    """An open file, a download or a listing that keeps old versions.
+
+    - ``token``: the name of its token; empty without access control.
+    - ``path``: the file or directory that it reads.
+    - ``member``, ``age_s``: the member that serves it, and for how many seconds it has done so.
+    - ``delays``: ``erasure`` if a permanently deleted version waits for it, and otherwise ``pruning``.
+    """
+
+    token: str
+    path: str
+    member: str
+    age_s: int
+    delays: str
+
+    def describe(self) -> str:
+        """Return a sentence for operators."""
+        reader = f"token {self.token}" if self.token else "a client"
+        age = describe_duration(1000 * self.age_s)
+        return f"{reader} has been reading {self.path!r} on {self.member} for {age}, which delays {self.delays}"
+
+
 class ClusterStatus(_Response):
     """The status of the cluster, as seen by the responding node.
 
@@ -944,6 +966,7 @@ class ClusterStatus(_Response):
     - ``identity``: an identifier that is generated once and distinguishes clusters with the same ``cluster_id``; null
       before data format 5.
     - ``witness``: the witness, or null if the cluster has none.
+    - ``readers``: the readers that delay erasure or pruning, up to 20 of each member. Requires ``reader:/``.
     """
 
     cluster_id: str
@@ -964,6 +987,7 @@ class ClusterStatus(_Response):
     free_bytes: int | None = None
     identity: str | None = None
     witness: WitnessReport | None = None
+    readers: list[ReaderReport] = []
 
 
 class MemberAddress(_Response):

@@ -40,7 +40,7 @@ class HealthReport(_Response):
 
 class DiskUse(_Response):
     """One use of a disk. ``label`` describes it for people. ``kind`` is ``files``, ``history``, ``snapshots``,
-    ``kept``, ``locked``, ``withheld``, ``uploads``, ``garbage``, ``metadata`` or ``other``.
+    ``kept``, ``locked``, ``withheld``, ``readers``, ``uploads``, ``garbage``, ``metadata`` or ``other``.
     """
 
     kind: str

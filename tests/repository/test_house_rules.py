@@ -219,6 +219,7 @@ def directories_of_tests_mirror_the_packages(source: SourceFile) -> Iterator[str
 STATE_MACHINE = "raftfs/server/state/"
 
 READ_ONLY = {
+    "history/hold_effects",
     "undo/changes",
     "undo/decisions",
     "undo/path_states",

@@ -59,7 +59,7 @@ def capacity() -> None:
     to fetch. If the cluster has a witness, a line says how long an outage of a data node may last.
 
     The table of uses requires admin:/. Data that several uses share is counted once, for the first of: files, locks,
-    history policies, snapshots, history, uploads.
+    history policies, snapshots, open files, history, uploads.
     """
     from raftfs.diagnosis import explain_unknown_usage  # imported late to keep startup fast
 
@@ -427,6 +427,7 @@ def _cluster_status_lines(found: ClusterStatus) -> list[str]:
         *output.align_columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
         *([found.witness.describe()] if found.witness else []),
         *_cluster_problem_lines(found),
+        *(reader.describe() for reader in found.readers),
     ]
 
 

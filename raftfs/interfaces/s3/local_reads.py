@@ -39,6 +39,12 @@ ResultCallback: TypeAlias = Callable[[LocalResponse | None], None]
 """Receives the response to a read, or None if the read must be sent to the leader."""
 
 
+class _Download(msgspec.Struct, frozen=True):
+    path: str
+    revision: int
+    key: str
+
+
 class _Read(msgspec.Struct):
     """A ``LocalRead``."""
 
@@ -78,7 +84,8 @@ class LocalReads:
         self._next_warning_s = -math.inf
         self._has_warned = False  # since the last success
         self._skipped_keys: set[str] = set()  # the node has declined them since the last heartbeat
-        self._downloads = Counter[int]()  # by revision
+        self._downloads = Counter[_Download]()
+        self._renewal_due_s: dict[_Download, float] = {}  # of their holds
         self._download_started_s = -math.inf
         self._crowded_s = -math.inf
         self._results = Counter[str]()  # since the last heartbeat
@@ -213,12 +220,12 @@ class LocalReads:
 
     def on_response(self, read: _Read, response: LocalResponse) -> None:
         if response.stream is not None and response.entry is not None:
-            revision = response.entry.read_revision
-            if len(self._downloads) >= limits.LOCAL_READ_REVISIONS_MAX:
+            download = _Download(read.path, response.entry.read_revision, read.key)
+            if len(self._downloads) >= limits.LOCAL_READ_DOWNLOADS_MAX:
                 self.on_fallback(read, "unsupported")
                 return
             self._download_started_s = self._loop.time()
-            response = msgspec.structs.replace(response, stream=partial(self._download, response.stream, revision))
+            response = msgspec.structs.replace(response, stream=partial(self._download, response.stream, download))
         else:
             self.count("local")
             self._bytes += response.length
@@ -233,11 +240,11 @@ class LocalReads:
         read.on_result(None)
 
     async def _download(
-        self, stream: LocalStream, revision: int, zero_copy: bool
+        self, stream: LocalStream, download: _Download, zero_copy: bool
     ) -> AsyncGenerator[bytes | LocalPart, None]:
-        """Count a download, and have the heartbeats protect its revision from pruning while it lasts."""
+        """Count a download, and have the heartbeats protect its version from pruning while it lasts."""
         result: Literal["local", "chunk"] = "local"
-        self._downloads[revision] += 1
+        self._downloads[download] += 1
         try:
             async with aclosing(stream(zero_copy)) as pieces:
                 async for piece in pieces:
@@ -248,9 +255,10 @@ class LocalReads:
             raise
         finally:
             self.count(result)
-            self._downloads[revision] -= 1
-            if not self._downloads[revision]:
-                del self._downloads[revision]
+            self._downloads[download] -= 1
+            if not self._downloads[download]:
+                del self._downloads[download]
+                self._renewal_due_s.pop(download, None)
 
     async def _report_until_idle(self) -> None:
         """Send heartbeats, and close an unused database, so that no deleted file or erased data stays in use."""
@@ -268,6 +276,13 @@ class LocalReads:
     async def _send_heartbeat(self) -> None:
         results, self._results = self._results, Counter()
         size, self._bytes = self._bytes, 0
-        revisions = list(self._downloads)[: limits.LOCAL_READ_REVISIONS_MAX]
         with suppress(RaftfsError):  # the cluster is down, or of an older release; the counts are lost
-            await self._store.report_local_reads(results, size, revisions)
+            await self._store.report_local_reads(results, size)
+            await self._renew_holds()
+
+    async def _renew_holds(self) -> None:
+        for download in list(self._downloads):
+            now_s = self._loop.time()
+            if download in self._downloads and self._renewal_due_s.get(download, now_s) <= now_s:
+                self._renewal_due_s[download] = now_s + limits.OPEN_FILE_RENEWAL_S
+                await self._store.hold_local_download(download.path, download.revision, download.key)

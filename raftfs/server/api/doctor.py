@@ -32,7 +32,7 @@ from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, oper
 from raftfs.server.frontend import Forwarder
 from raftfs.server.frontend.upstream import forward_headers, read_small_body
 from raftfs.server.service import ReadOptions
-from raftfs.server.service.authorization import require_role
+from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.service import Service
 from raftfs.server.state import Reader
 
@@ -73,7 +73,7 @@ class _NodeQueries:
         self._service, self._forwarder, self._request = service, forwarder, request
 
     async def status(self) -> ClusterStatus:
-        return await self._service.cluster.status()
+        return await self._service.cluster.status(with_readers=has_role("reader", ROOT))
 
     async def status_at(self, url: str) -> ClusterStatus:
         cluster = self._service.cluster

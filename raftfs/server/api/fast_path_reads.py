@@ -118,7 +118,7 @@ class FastPathReads:
                     elif call.request.is_head:
                         self._respond_to_head(call, info, revision)
                     else:
-                        opened = files.open_unchecked(call.request.path, info, revision)
+                        opened = files.open_unchecked(call.request.path, info, revision, caller)
                         ancestors = reader.run_query(ancestors_revision, call.request.path) if is_lookup else None
                         if read := _start_get(call, opened, ancestors):
                             chunk_reads.append(read)

@@ -17,7 +17,7 @@ from raftfs.common.disk.space import Space
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, wall_ms
 from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.service.bucket_cache import BucketCache
-from raftfs.server.service.revision_holds import RevisionHolds
+from raftfs.server.service.read_holds import ReadHolds
 from raftfs.server.service.workers import BackgroundTasks, DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader, StateMachine
 
@@ -155,4 +155,4 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     background: BackgroundTasks
     verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages
     buckets: BucketCache
-    holds: RevisionHolds = msgspec.field(default_factory=RevisionHolds)
+    holds: ReadHolds = msgspec.field(default_factory=ReadHolds)

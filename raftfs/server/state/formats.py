@@ -258,6 +258,15 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
     7: ("ALTER TABLE access_policy ADD COLUMN denials BLOB",),
     # See ``lifecycle.implicit_directories``.
     8: ("CREATE INDEX share_link_by_path ON share (path) WHERE digest IS NOT NULL",),
+    9: (
+        # See ``version_tables.read_holds``. The columns from inode to metadata are those of ``version``.
+        """CREATE TABLE read_hold (
+            id INTEGER PRIMARY KEY, path TEXT NOT NULL, revision INTEGER NOT NULL, inode INTEGER NOT NULL,
+            rev_from INTEGER NOT NULL, size INTEGER NOT NULL, created_ms INTEGER NOT NULL, modified_ms INTEGER NOT NULL,
+            content INTEGER NOT NULL, content_type TEXT, metadata BLOB)""",
+        "CREATE UNIQUE INDEX read_hold_by_path ON read_hold (path, revision)",
+        "CREATE INDEX read_hold_by_content ON read_hold (content, size)",
+    ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 

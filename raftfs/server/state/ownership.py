@@ -53,13 +53,15 @@ from raftfs.server.state.commands import (
     TokenCreate,
     TokenRevoke,
 )
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.locking.file_lock_keys import file_lock_key, parse_file_lock_key
 from raftfs.server.state.locking.leases import Leases, find_lease
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.version_tables.read_holds import (
+    READ_HOLD_PREFIX,
+)
 
 _LIVE_KEYS_SQL: Final = {
     "lease": "SELECT token AS key FROM lease WHERE expires_at_ms > :now",

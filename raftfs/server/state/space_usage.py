@@ -48,6 +48,7 @@ class Holder(IntFlag):
     POLICY = auto()  # a history policy
     WITHHELD = auto()
     SNAPSHOT = auto()
+    READER = auto()  # the read hold of a file
     HISTORY = auto()  # an old version or a deleted file
     UPLOAD = auto()
 
@@ -79,6 +80,7 @@ _HOLDER_OF_TABLE: Final = {
     "locked_version": Holder.LOCK,
     "kept_version": Holder.POLICY,
     "withheld_version": Holder.WITHHELD,
+    "read_hold": Holder.READER,
 }
 _IS_FORGOTTEN_SQL: Final = "EXISTS (SELECT 1 FROM forgotten WHERE inode = version_past.inode AND revision = rev_from)"
 _RANKS: Final = 2**32  # a sample consists of the pieces whose pseudorandom rank is below a limit

@@ -79,7 +79,7 @@ TRANSIENT = {
     "the progress of background work": (
         "authorship_pruning clock_rewind directory_gone keeping_job lifecycle_hour lifecycle_step pruning"
     ),
-    "held by running clients, which must start again": "delegation lease lock outcome upload",
+    "held by running clients, which must start again": "delegation lease lock outcome read_hold upload",
     "the role of one cluster in replication, and reports about its copies": (
         "backup copied copied_without_ids failed_path lag marker replication_progress withheld_total withheld_version"
     ),

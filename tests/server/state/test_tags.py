@@ -19,7 +19,7 @@ COMMAND_TAGS = """
     ImportBinding ImportHistoryPolicy ImportLifecycle ImportQuota ImportShare ImportSnapshot ImportToken
     PauseLifecycle SkipCounters AmendVersion ImportDirectory ImportMarker ImportRemoval
     ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld
-    PruneExpendable DeleteKeys PutDirectoryKey
+    PruneExpendable DeleteKeys PutDirectoryKey SetReadHolds
 """
 MESSAGE_TAGS = """
     Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer

@@ -90,6 +90,7 @@ from raftfs.server.state.commands import (
     Prune,
     PruneExpendable,
     PutDirectoryKey,
+    ReadHold,
     RecordTokenUse,
     ReleaseWithheld,
     Remove,
@@ -113,6 +114,7 @@ from raftfs.server.state.commands import (
     SetPlacement,
     SetPublic,
     SetQuota,
+    SetReadHolds,
     SetRetention,
     SetSettings,
     SetUser,
@@ -214,6 +216,7 @@ COMMANDS: list[Command] = [
     SetLifecycle("/d", [LifecycleRule("r", prefix="f", tags={"k": "v"}, expire_s=1, noncurrent_s=1)], if_version=0),
     Expire("/d", 1, [SourceFile("/d/f", 2)], ["/d/f"], PassTotals(files=1)),
     PruneExpendable([NominatedVersion(3, 2, 3, ["/d/f"])]),
+    SetReadHolds([ReadHold("/d/f", 2), ReadHold("/d", 2)], [ReadHold("/d", 1)]),
     PutDirectoryKey("/d/key", {"a": "b"}),
     DeleteKeys(
         [KeyDeletion("/d/key", True), KeyDeletion("/d/none"), KeyDeletion("/d/f", version_id="1", gaps=[(0, 0)])]

@@ -10,6 +10,7 @@ import msgspec
 
 import raftfs
 from raftfs import errors, limits
+from raftfs.common import paths
 from raftfs.common.http import Request, Response
 from raftfs.common.paths import ROOT
 from raftfs.common.protocol.local_reads import BARRIER_TARGET, HEARTBEAT_TARGET
@@ -19,7 +20,8 @@ from raftfs.server.api.protocol.parameters import int_schema
 from raftfs.server.service import ReadOptions, Service
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.local_read_barrier import LocalReadBarrier, process_name
-from raftfs.server.state.commands import Grant
+from raftfs.server.service.read_holds import Claim
+from raftfs.server.state.commands import Grant, ReadHold
 
 _MEDIA_TYPE: Final = "application/msgpack"
 _INTERNAL: Final = "For S3 gateways of the same release; it may change in any release."
@@ -91,12 +93,14 @@ class LocalReadRoutes(RouteGroup):
 
     @operation(
         f"GET {HEARTBEAT_TARGET}",
-        "Report a gateway's local reads, and protect the revisions of its downloads from pruning for a few seconds.",
+        "Report a gateway's local reads, and protect its downloads from pruning for a few seconds.",
         text=_INTERNAL,
         query=(
             Parameter("results", "`RESULT-COUNT` for the reads since the last heartbeat, joined with dots."),
             Parameter("bytes", "The size of those that were local.", int_schema(default=0)),
             Parameter("revisions", "The revisions that are being downloaded, joined with dots."),
+            Parameter("path", "The file that is being downloaded at those revisions. By default, any file."),
+            Parameter("keys", "The SHA-256 digest of the token that downloads it."),
         ),
         responses={204: ResponseSpec("The report was recorded.")},
     )
@@ -104,8 +108,13 @@ class LocalReadRoutes(RouteGroup):
         totals = self.service.local_read_counts
         results = _parse_list(request, "results", _RESULT, 2 * len(totals))
         revisions = _parse_list(request, "revisions", _REVISION, limits.LOCAL_READ_REVISIONS_MAX)
+        path = paths.normalize(request.query.get("path") or paths.ROOT)
+        caller = current_caller()
+        for key in _parse_list(request, "keys", _DIGEST, 1):
+            caller = self.service.access.find_caller(bytes.fromhex(key)) or caller
         for revision in revisions:
-            self.service.files.holds.hold_for_gateway(int(revision))
+            claim = Claim(ReadHold(path, int(revision)), path == paths.ROOT, caller.name, "download")
+            self.service.files.holds.renew(claim, limits.HOLD_GRACE_S)
         traffic = self.service.cluster.traffic
         traffic.bytes_out = min(traffic.bytes_out + request.query.get("bytes"), _COUNTER_MAX)
         for result in results:

@@ -51,7 +51,7 @@ class ClusterRoutes(RouteGroup):
             (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
-        status = await self.service.cluster.status()
+        status = await self.service.cluster.status(with_readers=has_role("reader", ROOT))
         return json_response(status, headers={header_names.REVISION: str(status.revision)})
 
     @operation(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
 from functools import partial
 from typing import Final
 
@@ -31,8 +31,9 @@ from raftfs.server.service.files.download_limit import ActiveZipDownload
 from raftfs.server.service.files.operations import Files
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadOptions
+from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import Page, Stat
+from raftfs.server.state.commands import Page, ReadHold, Stat
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.tables.namespace import PRUNED_REVISION
 
@@ -40,6 +41,7 @@ _ZIP_MEDIA_TYPE: Final = "application/zip"
 _NAME_SEPARATOR: Final = "//"  # cannot occur in a path
 _PRUNED_SUFFIX: Final = ".PRUNED.txt"
 _PRUNED_NOTE: Final = b"This version of the file was pruned from the history, so the archive does not contain it.\n"
+_HELD_NAMES_MAX: Final = 32  # a download of more selected names holds their whole directory
 _SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are coalesced; other requests run after each send
 
 
@@ -103,7 +105,9 @@ async def archive_response(
         pinned = ReadOptions("stale", revision=revision)
         stats = _walk_paths(files, _drop_nested_paths(selected), pinned, placeholders=skip_pruned)
         generate = partial(_generate_zip, files, stats, base, pinned)
-        response.body = _stream_with_download_slot(files, generate, number, revision, caller)
+        held = selected if len(selected) <= _HELD_NAMES_MAX else [path]
+        claims = [Claim(ReadHold(one, revision), True, caller.name, "download") for one in held]
+        response.body = _stream_with_download_slot(files, generate, number, claims, caller)
     return response
 
 
@@ -137,12 +141,14 @@ async def _stream_with_download_slot(
     files: Files,
     generate: Callable[[ActiveZipDownload], AsyncGenerator[bytes, None]],
     entries: int,
-    revision: StoreRevision,
+    claims: Sequence[Claim],
     caller: Caller,
 ) -> AsyncGenerator[bytes, None]:
-    """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
+    """Yield a ZIP file's pieces, while it has a download slot and the read holds of ``claims``. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
-    with files.archive_slots.acquire(caller, entries) as slot, files.holds.hold_for_download(revision, "archive"):
+    with files.archive_slots.acquire(caller, entries) as slot, ExitStack() as holds:
+        for claim in claims:
+            holds.enter_context(files.holds.holding(claim))
         async with aclosing(generate(slot)) as pieces:
             async for piece in pieces:
                 ready += piece

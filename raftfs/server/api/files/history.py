@@ -49,9 +49,11 @@ from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.rules import min_format_for_settings
+from raftfs.server.state.version_tables.read_holds import (
+    READ_HOLD_PREFIX,
+)
 
 
 class HistoryRoutes(RouteGroup):

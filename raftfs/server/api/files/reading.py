@@ -105,8 +105,9 @@ _ORDER: Final = Parameter(
 )
 _HOLD: Final = Parameter(
     "hold",
-    f"Protect the revision of this read from pruning for {OPEN_FILE_HOLD_S:g} seconds. Repeat the request with that "
-    f"`revision` every {OPEN_FILE_RENEWAL_S:g} seconds while you read the file. Requires `get-versions`.",
+    f"Keep this file, or this directory with its subtree, readable at the revision of this read for "
+    f"{OPEN_FILE_HOLD_S:g} seconds. Repeat the request with that `revision` every {OPEN_FILE_RENEWAL_S:g} seconds "
+    "while you read. Requires `get-versions`.",
     FLAG_SCHEMA,
 )
 _VERSION_ID: Final = Parameter(
@@ -176,7 +177,7 @@ class ReadRoutes(RouteGroup):
         else:
             stat, info = await self.service.files.stat_version(request.path, version_id, read)
         if request.query.get("hold"):
-            self.service.files.hold_open_file(stat.path, info.revision if read.revision is None else read.revision)
+            self.service.files.hold_open_entry(stat, info.revision if read.revision is None else read.revision)
         response = head_response(stat, info, request)
         response.headers.update(author_headers(request, self.service.reader, stat))
         return response
@@ -254,7 +255,7 @@ class ReadRoutes(RouteGroup):
             None if tops else path, read, partial(_list_with_version_ids, list_page),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
             needed="list", loop_steps_max=0 if "glob" in query else LOOP_LISTING_STEPS_MAX,  # a pattern can be slow
-            limit=query.get("limit") or 0,
+            limit=query.get("limit") or 0, tops=tops,
         )  # fmt: skip
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))

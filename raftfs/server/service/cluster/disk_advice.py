@@ -30,6 +30,8 @@ _ADVICE: Final = {
     "locked": "object lock and locked snapshots retain {size} until their locks end: enlarge the disk",
     "withheld": "this standby withholds {size} that its source has deleted: erase that with `raftfs replicate "
     "purge-withheld`",
+    "readers": "open files keep {size} of replaced and deleted versions: `raftfs cluster status` names their readers; "
+    "stop those, or revoke their tokens",
     "uploads": "unfinished uploads use {size}: see `raftfs uploads list`, and abort the abandoned ones with `raftfs "
     "uploads abort --idle 1h`",
     "garbage": "{size} is no longer needed: wait for its collection, which takes about {collection}, or up to "

@@ -39,6 +39,7 @@ _USE_OF_HOLDER: Final = {
     Holder.POLICY: "kept",
     Holder.WITHHELD: "withheld",
     Holder.SNAPSHOT: "snapshots",
+    Holder.READER: "readers",
     Holder.HISTORY: "history",
     Holder.UPLOAD: "uploads",
 }
@@ -49,6 +50,7 @@ _LABELS: Final = {
     "kept": "versions kept by policies",
     "locked": "locked versions and snapshots",
     "withheld": "withheld versions",
+    "readers": "old versions of open files",
     "uploads": "unfinished uploads",
     "garbage": "garbage awaiting collection",
     "metadata": "database and Raft log",

@@ -25,6 +25,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
 from raftfs.server.service.placement.witness import report_witness
+from raftfs.server.service.read_holds import DelayingReader
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
@@ -77,6 +78,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     permission_problem: str | None = None  # see ChunkStore.permission_problem
     has_open_files: bool = False  # some of ``held_revisions`` belong to files that clients have open
     started_s: float = 0.0  # on its monotonic clock; only a change matters, which shows that it has restarted
+    hold_changes: int = 0  # see ReadHolds.changes
+    delaying_readers: tuple[DelayingReader, ...] = ()
 
     @property
     def can_store_data(self) -> bool:
@@ -107,7 +110,7 @@ class ClusterView:
         self.has_open_files = False  # on any member, as of the last ``query_statuses``
         self._identity: str | None = None
         self._catch_up_index: int | None = None  # what the cluster had committed when this node last became ready
-        self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
+        self.traffic, self._holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
@@ -144,8 +147,9 @@ class ClusterView:
     def _members(self) -> tuple[MemberRecord, ...]:
         return self._consensus.configuration.members
 
-    async def status(self) -> models.ClusterStatus:
-        """Query all members concurrently. Members that miss a short timeout are reported as unreachable."""
+    async def status(self, *, with_readers: bool = False) -> models.ClusterStatus:
+        """Query all members concurrently. Members that miss a short timeout are reported as unreachable.
+        ``with_readers``: the caller may see any path and token name."""
         statuses = await self.query_statuses()
         status, applied = self._consensus.status(), self._reader.applied_position()
         local_hashes = dict(self._state_hashes())
@@ -174,6 +178,7 @@ class ClusterView:
             snapshot_overdue_ms=overdue_ms if overdue_ms > limits.SNAPSHOT_OVERDUE_S_MAX * 1000 else 0,
             forgotten_in_snapshots=self.erasure.versions_in_snapshots,
             witness=report_witness(table, self._consensus.configuration, statuses),
+            readers=_report_readers(reachable) if with_readers else [],
         )
 
     @property
@@ -272,13 +277,14 @@ class ClusterView:
             table_number=self._backfill.placement_table_number, has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
             damaged_contents=self.count_corrupt_contents(), state_transfer=self.describe_state_transfer(),
-            held_revisions=self._revision_holds.revisions(), undecided_chunks=self.undecided_chunks(),
+            held_revisions=self._holds.revisions(), undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.run_query(load_erasure_log_indexes)),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
             headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
             permission_problem=self.permission_problem(),
-            has_open_files=self._revision_holds.has_open_files, started_s=self._started_s,
+            has_open_files=self._holds.has_open_files, started_s=self._started_s,
+            hold_changes=self._holds.changes, delaying_readers=self._holds.delaying,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
@@ -384,6 +390,19 @@ class ClusterView:
                 else "this leader has no contact with a majority of the voters",
             )
         return contact_s is not None and contact_s <= limit_s, f"last contact with a leader that has a quorum: {heard}"
+
+
+def _report_readers(statuses: Mapping[str, NodeStatus]) -> list[models.ReaderReport]:
+    """A reader can have its hold on several members, and is reported once."""
+    reports = [
+        models.ReaderReport(member=member, **msgspec.structs.asdict(reader))
+        for member, status in statuses.items()
+        for reader in status.delaying_readers
+    ]
+    distinct: dict[tuple[str, str], models.ReaderReport] = {}
+    for report in sorted(reports, key=lambda one: (one.delays != "erasure", -one.age_s)):
+        distinct.setdefault((report.token, report.path), report)
+    return list(distinct.values())
 
 
 def _has_diverged(hashes: Mapping[int, bytes], status: NodeStatus) -> bool | None:

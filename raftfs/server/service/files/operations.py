@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -26,7 +26,7 @@ from raftfs.errors import (
     RaftfsError,
     UploadNotFound,
 )
-from raftfs.limits import HELD_REVISIONS_MAX, LOOP_HISTORY_STEPS_MAX
+from raftfs.limits import LIST_HOLD_S, LOOP_HISTORY_STEPS_MAX, OPEN_FILE_HOLD_S
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
@@ -42,6 +42,7 @@ from raftfs.server.service.authorization import (
     require_version_access,
     require_visible_entry,
 )
+from raftfs.server.service.caller import Caller, current_caller
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.batch_reads import FileRange, find_piece, read_ranges
@@ -53,13 +54,17 @@ from raftfs.server.service.files.work_budget import OverBudget, run_within_budge
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
-from raftfs.server.state.commands import ChunkRef, FileVersion, Page, Remove, Result, Stat
+from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
+from raftfs.server.state.version_tables.read_holds import (
+    supports_holds_of_paths,
+)
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
 T = TypeVar("T")
@@ -107,7 +112,7 @@ class Files:
         needed = "get" if read.revision is None else ("get", "get-versions")
         is_ancestor = bool(readable_subtrees(path, needed))
         version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
-        return self._open_version(version, info, read.revision)
+        return self._open_version(version, info, read.revision, current_caller())
 
     async def stat_version(self, path: str, version_id: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the version of a file that has this ID. Raises NotFound, also for a delete marker."""
@@ -145,7 +150,7 @@ class Files:
                 require_role("get-versions", stat.path)
         # The history has the version's present tags. The ETag must be the one that a resumed download will find.
         stat = msgspec.structs.replace(stat, revision=version.stat.revision)
-        return self._open_version(msgspec.structs.replace(version, stat=stat), info, revision)
+        return self._open_version(msgspec.structs.replace(version, stat=stat), info, revision, current_caller())
 
     def _missing_version_error(self, path: str, version_id: str, marker: Removal | None) -> RaftfsError:
         stamp = self._buckets.state_of(path).stamp
@@ -158,13 +163,14 @@ class Files:
         """See ``describe_missing_file``."""
         return describe_missing_file(self._reader, self._buckets.state_of(path), path)
 
-    def hold_open_file(self, path: str, revision: int) -> None:
-        """Protect the revision at which the caller has just looked up a normalized path. Raises Forbidden if it could
-        not read the version after a change anyway, and Conflict at the limit."""
+    def hold_open_entry(self, stat: Stat, revision: int) -> None:
+        """Protect the file or directory that the caller has just looked up at ``revision``. Raises Forbidden if it
+        could not read that after a change anyway, and Conflict at the limit."""
         require_history_access()
-        require_role("get-versions", path)
-        if not self.holds.hold_for_open_file(revision):
-            raise Conflict(f"open files already hold {HELD_REVISIONS_MAX} revisions on this node: close some")
+        require_role("get-versions", stat.path)
+        claim = Claim(ReadHold(stat.path, revision), stat.is_directory, current_caller().name, "open")
+        if not self.holds.renew(claim, OPEN_FILE_HOLD_S):
+            raise Conflict("too many open files have a read hold on this node: close some")
 
     async def open_upload(self, path: str, name: str, read: ReadOptions) -> OpenFile:
         """Open the bytes that the named upload to ``path`` has received. The caller needs the permissions with which
@@ -180,13 +186,13 @@ class Files:
         version = FileVersion(stat, upload.id, None)
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair)
 
-    def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
+    def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None, caller: Caller) -> OpenFile:
         """Open the file at a normalized path in the state that ``info`` describes, without a read barrier. Permissions
         must already have been checked. Raises NotFound, IsADirectory, Pruned."""
         version = self._reader.open(path, revision)
         if version is None:
             raise NotFound(f"{path} does not exist")
-        return self._open_version(version, self.with_object_lock(info, version.stat), revision)
+        return self._open_version(version, self.with_object_lock(info, version.stat), revision, caller)
 
     def object_lock(self, reader: Reader, stat: Stat) -> ObjectLock | None:
         """Return the lock of a version. Outside the directories with object lock, this runs no query."""
@@ -202,12 +208,27 @@ class Files:
         bucket = self._buckets.state_of(stat.path)
         return bucket.with_version_id(stat), msgspec.structs.replace(info, bucket_stamp=bucket.stamp)
 
-    def _open_version(self, version: FileVersion, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
+    def _open_version(
+        self, version: FileVersion, info: ReadInfo, revision: StoreRevision | None, caller: Caller
+    ) -> OpenFile:
         stat, info = self.with_bucket_state(version.stat, info)
         if stat is not version.stat:
             version = msgspec.structs.replace(version, stat=stat)
-        hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
+        hold = partial(self._hold_download, stat.path, info.revision if revision is None else revision, caller)
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
+
+    def _hold_download(self, path: str, revision: int, caller: Caller) -> AbstractContextManager[None]:
+        # A hold of the whole tree is worth its cost only if pins are not enough, because other members have the chunks.
+        if not (self._reader.run_query(supports_holds_of_paths) or self._reader.placement().slots):
+            return nullcontext()
+        return self.holds.holding(Claim(ReadHold(path, revision), False, caller.name, "download"))
+
+    def _hold_listing(self, directory: str, revision: int, *, is_last: bool) -> None:
+        claim = Claim(ReadHold(directory, revision), True, current_caller().name, "listing")
+        if is_last:
+            self.holds.release(claim)
+        else:
+            self.holds.renew(claim, LIST_HOLD_S)
 
     async def _look_up(
         self,
@@ -245,7 +266,7 @@ class Files:
 
     async def query(
         self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
-        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0, limit: int = 0,
+        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0, limit: int = 0, tops: Sequence[str] = (),
     ) -> tuple[T, ReadInfo]:  # fmt: skip
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
@@ -253,7 +274,7 @@ class Files:
         errors of ``get``, and DeadlineExceeded.
 
         With ``loop_steps_max``, it is first tried on the event loop, so it must be repeatable; see ``work_budget``.
-        ``limit``: the size of its page."""
+        ``limit``: the size of its page. ``tops``: without ``path``, the subtrees that a listing shows."""
         if path is not None:
             require_listing_access(path, prefix)
         # A cursor pins the revision of the first page, which this node may not have reached yet.
@@ -291,7 +312,8 @@ class Files:
                 ) from None
         found, info = result
         if pinned is not None and isinstance(found, Page | ExportPage):
-            self.holds.renew_or_release_listing_hold(pinned, is_last=found.next is None)
+            for directory in tops if path is None else [path]:
+                self._hold_listing(directory, pinned, is_last=found.next is None)
         return found, info
 
     async def export(
@@ -386,7 +408,7 @@ class Files:
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"{entry.stat.path} does not exist")
-        opened, recipes = self._open_version(version, info, revision), iter(entry.recipes)
+        opened, recipes = self._open_version(version, info, revision, current_caller()), iter(entry.recipes)
         chunks, at = [], entry.offset
         for chunk in entry.chunks:
             if not chunk.digest:

@@ -202,8 +202,8 @@ class OpenFile:
     ) -> None:
         """Append the pieces of bytes [start, stop) to ``parts``, ``step`` bytes at a time. They are protected from
         deletion until ``protected`` is closed, because a slow client may outlast the file's history."""
-        # A pin protects only this node's replica of a chunk.
-        if self._hold is not None and stop - start > limits.CHUNK_BYTES and self._reader.placement().slots:
+        # A pin protects only this node's replica of a chunk, and does not show who delays an erasure.
+        if self._hold is not None and stop - start > limits.CHUNK_BYTES:
             protected.enter_context(self._hold())
         while start < stop:
             end = min(stop, start - start % limits.CHUNK_BYTES + step)

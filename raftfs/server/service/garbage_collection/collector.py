@@ -7,29 +7,27 @@ import logging
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Set
-from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
 from raftfs import limits
-from raftfs.compatibility.formats import Since
-from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
+from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, GarbageCollectionReport
 from raftfs.server.chunks.garbage_queue import QueueContents
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.garbage_collection.hold_publisher import HoldPublisher
 from raftfs.server.service.garbage_collection.saved_queue import queue_released_chunks
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import paced
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
+from raftfs.server.state.commands import Prune, UploadExpire
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX, load_read_hold_snapshot_names
 
 _log = logging.getLogger(__name__)
 
-_HOLDS_REFRESH_S: Final = 1.0  # how often a long pruning run queries the members for their revision holds
+_HOLDS_REFRESH_S: Final = 1.0  # how often a long pruning run queries the members for their read holds
 
 
 async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
@@ -172,71 +170,13 @@ class GarbageCollector:
             first += limits.SCRUB_PAGES
 
 
-class RevisionHoldPublisher:
-    """Protects the revisions that the members' reads still need by creating snapshots, and deletes them afterwards. The
-    leader does this just before it prunes, so a read that ends before the next pruning costs no write. Open files
-    outlive the node that has their hold, so while there are any, it does so in every round."""
-
-    def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
-        self._reader, self._clock, self._space = context.reader, context.clock, context.space
-        self._consensus, self._proposer, self._cluster = context.consensus, proposer, cluster
-        self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
-        self._epoch: object = None  # changes with each election and restart
-        self._inherited: set[str] = set()  # the snapshots that existed when this epoch was first seen
-        self._inherited_until_s = -math.inf
-
-    async def update_hold_snapshots(self, *, will_prune: bool) -> None:
-        existing = self._reader.run_query(load_read_hold_snapshot_names)
-        creates = will_prune or self._cluster.has_open_files
-        if not (existing or creates) or self._reader.applied_position().format < Since.READ_HOLDS:
-            return
-        statuses = await self._cluster.query_statuses()
-        now_s = self._clock.monotonic()
-        unreachable = [(self._consensus.term, member) for member, status in statuses.items() if status is None]
-        known = self._unreachable_since_s if existing else {}  # without snapshots, the last round may be long ago
-        self._unreachable_since_s = {key: known.get(key, now_s) for key in unreachable}
-        needed = {
-            f"{READ_HOLD_PREFIX}{one}": one for status in statuses.values() if status for one in status.held_revisions
-        }
-        inherited = self._find_inherited(existing, statuses)
-        if self._is_cluster_full(statuses):  # readers must not prevent it from freeing space
-            needed = {}
-        elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._unreachable_since_s.values()):
-            existing &= needed.keys()  # the rest may belong to an unreachable member
-        else:
-            existing -= inherited - needed.keys()
-        # The caller prunes next, so each snapshot must be committed before this returns.
-        for name in sorted(needed.keys() - existing) if creates else ():
-            with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
-                await self._proposer.propose(SnapshotCreate(name, needed[name], None))
-        for name in sorted(existing - needed.keys()):
-            await self._proposer.propose(SnapshotDelete(name))
-
-    def _find_inherited(self, existing: set[str], statuses: Mapping[str, NodeStatus | None]) -> set[str]:
-        """Return the snapshots whose clients may not have renewed their holds yet, after an outage or a restart."""
-        now_s = self._clock.monotonic()
-        epoch = self._consensus.term, {member: status.started_s for member, status in statuses.items() if status}
-        if epoch != self._epoch:
-            self._epoch = epoch
-            self._inherited = set(existing)
-            self._inherited_until_s = now_s + limits.HOLD_GRACE_S
-        return self._inherited if now_s < self._inherited_until_s else set()
-
-    def _is_cluster_full(self, statuses: Mapping[str, NodeStatus | None]) -> bool:
-        """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
-        voters = self._consensus.configuration.voters
-        full = [status.full for name, status in statuses.items() if status is not None and name in voters]
-        needed = max(len(voters) // 2 + 1, self._reader.placement().write_quorum)
-        return self._space.full or (any(full) and full.count(False) < needed)
-
-
 class RetentionEnforcer:
     """Expires uploads and prunes history, on the leader, and only while the cluster time is reliable."""
 
     def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
-        self.holds = RevisionHoldPublisher(context, proposer, cluster)
+        self.holds = HoldPublisher(context, proposer, cluster)
         self._prune_lock = asyncio.Lock()
 
     @property
@@ -259,10 +199,10 @@ class RetentionEnforcer:
     async def _prune(self) -> None:
         holds_until_s = -math.inf
         if self.may_delete_by_age and not self._reader.is_prune_due(self._clocks.time_ms()):
-            await self.holds.update_hold_snapshots(will_prune=False)
+            await self.holds.publish(will_prune=False)
         # Checked again for each step: the clocks or the leader can change during a long run.
         while self.may_delete_by_age and self._reader.is_prune_due(self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
-                await self.holds.update_hold_snapshots(will_prune=True)
+                await self.holds.publish(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
             await paced(self._clock.monotonic, self._proposer.propose(Prune()))

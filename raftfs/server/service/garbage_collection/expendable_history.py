@@ -211,7 +211,7 @@ class ExpendableHistoryPruner:
 
     async def _publish_holds(self) -> None:
         if self._context.clock.monotonic() >= self._holds_expire_s:
-            await self._retention.holds.update_hold_snapshots(will_prune=True)
+            await self._retention.holds.publish(will_prune=True)
             self._holds_expire_s = self._context.clock.monotonic() + limits.SPACE_POLL_S
 
     def _warn(self, bucket: str) -> None:

@@ -89,7 +89,7 @@ class LifecycleWorker:
         if not histories:
             return
         # First protect the versions that running downloads still need.
-        await self._retention.holds.update_hold_snapshots(will_prune=True)
+        await self._retention.holds.publish(will_prune=True)
         paths_per_row = len(histories) / rows
         while histories:
             count = max(1, int(self._scaled(limits.LIFECYCLE_BATCH_HISTORY_ROWS) * paths_per_row))

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.server.state.commands import UploadState, decode_result
+from raftfs.server.state.history.protection import erasable_sql
 from raftfs.server.state.tables.pieces import content_size
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
 
@@ -38,10 +39,10 @@ class PartiallyUsedChunk(NamedTuple):
 
 
 def find_next_erasure_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
-    """Return the next batch of versions in the erasure queue whose own rows pruning has already deleted."""
+    """Return the next batch of versions in the erasure queue that nothing protects any longer."""
     rows = db.execute(
-        "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q WHERE NOT EXISTS"
-        " (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision) ORDER BY id LIMIT ?",
+        "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q"
+        f" WHERE {erasable_sql(db)} ORDER BY id LIMIT ?",
         (limits.ERASURE_BATCH_VERSIONS_MAX,),
     )
     return [QueuedVersion(*row) for row in rows]

@@ -29,13 +29,13 @@ from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.tables.settings import load_settings
 from raftfs.server.state.tables.steady_time import is_tick_due, load_steady_ms
 from raftfs.server.state.version_tables.pruning_cursors import rescan_after
+from raftfs.server.state.version_tables.read_holds import (
+    READ_HOLD_PREFIX,
+    supports_holds_of_paths,
+)
 
 SHOWN_SNAPSHOT: Final = "/shown"
 """The reserved name of the snapshot that readers see while later changes are hidden (see ``standby``)."""
-
-READ_HOLD_PREFIX: Final = "/download-"
-"""Followed by a revision, names a *read hold*: a snapshot that the leader creates to protect a slow read. Read holds
-are not listed, and do not count towards the snapshot limit."""
 
 
 def _supports_snapshot_locks(db: sqlite3.Connection) -> bool:
@@ -78,10 +78,6 @@ def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
     return _select_snapshots(db, "name NOT LIKE '/%' ORDER BY name")
 
 
-def load_read_hold_snapshot_names(db: sqlite3.Connection) -> set[str]:
-    return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{READ_HOLD_PREFIX}*",))}
-
-
 def load_pinned_read_revision(db: sqlite3.Connection) -> int | None:
     """Return the revision to which a standby pins reads during a multi-transaction replicated change, if any."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN_SNAPSHOT,)).fetchone()
@@ -105,7 +101,10 @@ def require_revision_not_pruned(db: sqlite3.Connection, revision: int, *, whole:
     oldest, oldest_whole = db.execute("SELECT oldest, whole FROM pruning").fetchone()
     if revision >= (oldest_whole if whole else oldest):
         return
-    if db.execute("SELECT 1 FROM snapshot WHERE revision = ? LIMIT 1", (revision,)).fetchone() is None:
+    query = "SELECT 1 FROM snapshot WHERE revision = ?"
+    if whole and supports_holds_of_paths(db):  # a hold keeps only a part of the tree
+        query += f" AND name NOT GLOB '{READ_HOLD_PREFIX}*'"
+    if db.execute(f"{query} LIMIT 1", (revision,)).fetchone() is None:
         raise Pruned(f"revision {revision} was pruned; the history is complete from revision {oldest_whole} on")
 
 

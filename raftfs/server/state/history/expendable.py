@@ -19,34 +19,18 @@ from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
+from raftfs.server.state.queries.row_paths import NameRow, names_at
 from raftfs.server.state.rejections import check_path, check_range
-from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import GONE_INCOMPLETE
 from raftfs.server.state.tables.revision_spans import last_revision_of_command
 from raftfs.server.state.version_tables.history_policies import select_history_policies
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
 
-_NAME_AT_SQL: Final = f"""
-    SELECT parent, name, inode, rev_from, {INTEGER_MAX}, 0, 0 FROM dirent
-    WHERE parent = :parent AND name = :name AND rev_from <= :at UNION ALL
-    SELECT * FROM (SELECT * FROM dirent_past WHERE parent = :parent AND name = :name AND rev_from <= :at
-        ORDER BY rev_from DESC LIMIT 1) WHERE rev_to > :at"""
 _VERSION_SQL: Final = f"""
     SELECT content, size, rev_to, ended_ms FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL
     SELECT content, size, {INTEGER_MAX}, 0 FROM version WHERE inode = :inode AND rev_from = :revision"""
-
-
-class _Name(NamedTuple):
-    """A row of ``dirent_past``, or of ``dirent`` if ``rev_to`` is INTEGER_MAX."""
-
-    parent: int
-    name: str
-    inode: int
-    rev_from: int
-    rev_to: int
-    ended_ms: int
-    gone: int
 
 
 class ExpendableVersion(NamedTuple):
@@ -56,7 +40,7 @@ class ExpendableVersion(NamedTuple):
     content: int
     size: int
     ended_ms: int
-    deleted_names: list[_Name]
+    deleted_names: list[NameRow]
 
 
 def is_expendable_bucket(db: sqlite3.Connection, inode: int, revision: int = INTEGER_MAX) -> bool:
@@ -76,7 +60,7 @@ def find_expendable_version(
     found = _verify_nomination(db, nominated)
     if found is None or protections.is_too_recent(nominated.until, found.ended_ms):
         return None
-    row = EndedRow(nominated.revision, nominated.until, found.content)
+    row = EndedRow(nominated.revision, nominated.until, found.content, nominated.inode, nominated.paths)
     return None if protections.keeps(row) else found
 
 
@@ -101,7 +85,7 @@ def _verify_nomination(db: sqlite3.Connection, nominated: NominatedVersion) -> E
     return ExpendableVersion(content, size, names[ended[0]].ended_ms, names[ended[0] :])
 
 
-def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[_Name] | None:
+def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[NameRow] | None:
     """Return the names on the version's last path, if its paths have no gap and all are in expendable buckets."""
     (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
     if nominated.until <= max(oldest, nominated.revision):
@@ -109,7 +93,7 @@ def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[_N
     first_visible = max(oldest, last_revision_of_command(db, nominated.revision))
     revision = min(first_visible, nominated.until - 1)
     for path in nominated.paths:
-        names = _names_at(db, path, revision)
+        names = names_at(db, path, revision)
         if len(names) < 2 or names[-1].inode != nominated.inode:
             continue  # a path that it had only before its first readable revision
         if not _is_in_expendable_bucket(db, path, names[0], revision):
@@ -120,20 +104,7 @@ def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[_N
     return None
 
 
-def _names_at(db: sqlite3.Connection, path: str, revision: int) -> list[_Name]:
-    """Return the row of each name on a path, or none if the path did not exist at ``revision``."""
-    names = []
-    parent = ROOT_INODE
-    for name in paths.components(path):
-        row = db.execute(_NAME_AT_SQL, {"parent": parent, "name": name, "at": revision}).fetchone()
-        if row is None:
-            return []
-        names.append(_Name(*row))
-        parent = names[-1].inode
-    return names
-
-
-def _is_in_expendable_bucket(db: sqlite3.Connection, path: str, bucket: _Name, arrived: int) -> bool:
+def _is_in_expendable_bucket(db: sqlite3.Connection, path: str, bucket: NameRow, arrived: int) -> bool:
     if not is_expendable_bucket(db, bucket.inode):
         return False
     # Whoever controls the source can replicate the setting, which must not expose what the standby had before.
@@ -205,6 +176,6 @@ class ExpendablePruner:
         restart_revision(self._db, top.rev_to)
         self._tree.quotas.add_usage_to_directories([one.inode for one in directories], Usage(-1, -found.size))
 
-    def _set_gone(self, name: _Name, gone: int) -> None:
+    def _set_gone(self, name: NameRow, gone: int) -> None:
         query = "UPDATE dirent_past SET gone = ? WHERE parent = ? AND name = ? AND rev_from = ?"
         self._db.execute(query, (gone, name.parent, name.name, name.rev_from))

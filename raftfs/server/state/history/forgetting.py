@@ -48,6 +48,9 @@ from raftfs.server.state.version_tables.forgotten import add_forgotten_version, 
 from raftfs.server.state.version_tables.kept_versions import find_import_address, iter_kept_rows
 from raftfs.server.state.version_tables.locked_versions import origin_of
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
+from raftfs.server.state.version_tables.read_holds import (
+    is_version_held,
+)
 
 _IS_REQUESTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
 
@@ -273,7 +276,7 @@ class VersionForgetter:
         for span in spans:
             inode, until = span.version.inode, span.end
             restart_revision(self._db, until)
-            row = EndedRow(span.revision, until)
+            row = EndedRow(span.revision, until, span.version.content, inode, [path])
             protection = protections.find_protection(row)
             # A file that lives on at another path keeps its row; only this path hides it.
             if span.until > span.binding.until and not self._try_archive_removed_file(path, span):
@@ -287,14 +290,14 @@ class VersionForgetter:
             else:  # pruning has not reached it yet, or will rescan it when the snapshot is deleted
                 enqueue_version_for_erasure(self._db, self._meta, span.version, until)
                 add_forgotten_version(self._db, path, span.revision, until, inode=inode)
-            if protection is Protection.READ_HOLD:
-                detail = detail or f"revision {span.revision} of {path} will be deleted when active downloads finish"
-            elif protection is Protection.SNAPSHOT:
+            if protection is Protection.SNAPSHOT:
                 is_named = token_has_role(self._db, self._meta.token, "reader", paths.ROOT)
                 snapshot = f"snapshot {protections.name_snapshot(row)!r}" if is_named else "a snapshot"
                 detail = (
                     f"revision {span.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
                 )
+            elif protection is Protection.READ_HOLD or is_version_held(self._db, span.version):
+                detail = detail or f"revision {span.revision} of {path} will be deleted when its readers finish"
         return detail
 
     def _try_archive_removed_file(self, path: str, span: _VersionAtPath) -> bool:

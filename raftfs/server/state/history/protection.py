@@ -8,17 +8,23 @@ from __future__ import annotations
 import math
 import sqlite3
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION_MIN
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
+from raftfs.server.state.queries.row_paths import PathGuesser, had_path_throughout
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables.settings import load_settings
+from raftfs.server.state.version_tables.read_holds import (
+    READ_HOLD_PREFIX,
+    held_directory,
+    supports_holds_of_paths,
+)
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
 
 
@@ -32,8 +38,8 @@ class Deletion(Enum):
 
 class Protection(Enum):
     SNAPSHOT = auto()
-    READ_HOLD = auto()
-    RETAINED_COPY = auto()  # an object lock or a history policy has its own reference to the data
+    READ_HOLD = auto()  # of a directory; that of a file is a retained copy, for which erasure waits too
+    RETAINED_COPY = auto()  # an object lock, a history policy or an open file has its own reference to the data
     KEEPING_JOB = auto()  # a history policy may still have to copy the version
     READ_WINDOW = auto()  # the version has just ended, and may have readers without a hold
 
@@ -56,7 +62,7 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
     Deletion.LIFECYCLE: {
         Protection.SNAPSHOT: ALWAYS,
         Protection.READ_HOLD: ALWAYS,
-        Protection.RETAINED_COPY: NEVER,  # a rule deletes the copy too; a locked version is never due
+        Protection.RETAINED_COPY: NEVER,  # a rule deletes a policy's copy too; a locked version is never due
         Protection.KEEPING_JOB: NEVER,  # likewise
         Protection.READ_WINDOW: NEVER,
     },
@@ -72,12 +78,14 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
 
 
 class EndedRow(NamedTuple):
-    """A version or a name that was visible at the revisions [``rev_from``, ``rev_to``). ``content``: only of a file's
-    version."""
+    """A version or a name that was visible at the revisions [``rev_from``, ``rev_to``). The other fields are only for
+    the version of a file. ``paths``: where it probably was, if the caller knows."""
 
     rev_from: int
     rev_to: int
     content: int | None = None
+    inode: int = 0
+    paths: Sequence[str] = ()
 
 
 def read_window_s(db: sqlite3.Connection, rules: Rules, *, chunk_grace_s: float = math.inf) -> float:
@@ -88,6 +96,14 @@ def read_window_s(db: sqlite3.Connection, rules: Rules, *, chunk_grace_s: float 
     return min(load_settings(db, rules)["history_age_s"], rules.history_read_s, chunk_grace_s)
 
 
+def erasable_sql(db: sqlite3.Connection) -> str:
+    """Return the condition for a row ``q`` of ``erasure_queue``: pruning has deleted it, and no open file has it."""
+    condition = "NOT EXISTS (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision)"
+    if supports_holds_of_paths(db):
+        condition += " AND NOT EXISTS (SELECT 1 FROM read_hold h WHERE h.content = q.content AND rev_from = q.revision)"
+    return condition
+
+
 class Protections:
     """The protections against one way of deleting. Valid until a snapshot, a keeping job or a setting changes."""
 
@@ -95,6 +111,7 @@ class Protections:
         self._db = db
         self._meta = meta
         self._respected = {one for one in Protection if meta.format >= RESPECTED[deletion][one]}
+        self._guesser = PathGuesser(db)
 
     def is_too_recent(self, rev_to: int, ended_ms: int) -> bool:
         """Return True if a row must stay for now, and so must all rows that ended later."""
@@ -106,7 +123,7 @@ class Protections:
         """Return what keeps a row regardless of its age, if anything does."""
         if Protection.SNAPSHOT in self._respected and _in_range(self._snapshots, row):
             return Protection.SNAPSHOT
-        if Protection.READ_HOLD in self._respected and _in_range(self._holds, row):
+        if Protection.READ_HOLD in self._respected and self._is_held(row):
             return Protection.READ_HOLD
         if Protection.RETAINED_COPY in self._respected and self._has_retained_copy(row):
             return Protection.RETAINED_COPY
@@ -118,6 +135,23 @@ class Protections:
     def name_snapshot(self, row: EndedRow) -> str:
         """Return the name of a snapshot that keeps the row. There must be one."""
         return min(name for _, name in _in_range(self._snapshots, row))
+
+    def _is_held(self, row: EndedRow) -> bool:
+        """A directory's hold keeps all names and directories of its revision, so no read there can miss an entry. It
+        keeps a file unless that was verifiably elsewhere."""
+        holds = _in_range(self._holds, row)
+        if not holds:
+            return False
+        directories = {directory for _, directory in holds}
+        if row.content is None or paths.ROOT in directories:
+            return True
+        first, _ = holds[0]
+        last, _ = holds[-1]
+        for path in row.paths or self._guesser.guess(row.inode, row.rev_from, row.rev_to):
+            is_outside = directories.isdisjoint(paths.ancestors(path))
+            if is_outside and had_path_throughout(self._db, row.inode, path, first, last):
+                return False
+        return True
 
     def _has_retained_copy(self, row: EndedRow) -> bool:
         queries = [f"SELECT 1 FROM {table} WHERE content = ? LIMIT 1" for table in retaining_tables(self._db)]
@@ -140,7 +174,8 @@ class Protections:
     @cached_property
     def _holds(self) -> list[tuple[int, str]]:
         query = "SELECT revision, name FROM snapshot WHERE name GLOB ? ORDER BY revision, name"
-        return self._db.execute(query, (f"{READ_HOLD_PREFIX}*",)).fetchall()
+        rows = self._db.execute(query, (f"{READ_HOLD_PREFIX}*",))
+        return [(revision, held_directory(name)) for revision, name in rows]
 
 
 def _in_range(by_revision: list[tuple[int, str]], row: EndedRow) -> list[tuple[int, str]]:

@@ -237,7 +237,7 @@ class _PruneStep:
 
     def _prune_expired_row(self, past: PastRow) -> None:
         """Delete an old version or name that is past its retention, unless a snapshot includes it."""
-        is_retained = self._by_age.keeps(EndedRow(past.rev_from, past.rev_to))
+        is_retained = self._by_age.keeps(EndedRow(past.rev_from, past.rev_to, past.content, past.inode))
         if past.name is None:
             if not is_retained:
                 self._drop_version(past.inode, past.rev_from, past.content)
@@ -256,7 +256,7 @@ class _PruneStep:
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
         # The reference to the content either moves with the row or is released.
-        if self._by_age.keeps(EndedRow(last.rev_from, rev_to)):
+        if self._by_age.keeps(EndedRow(last.rev_from, rev_to, last.content, inode)):
             self._db.execute(
                 "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*last, rev_to, ended_ms)
             )
@@ -273,7 +273,8 @@ class _PruneStep:
     def _drop_if_forgotten(self, past: PastRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
-        if not self._has_forgotten or self._permanent.keeps(EndedRow(past.rev_from, past.rev_to)):
+        row = EndedRow(past.rev_from, past.rev_to, past.content, past.inode)
+        if not self._has_forgotten or self._permanent.keeps(row):
             return False
         if not pop_pending_deletion(self._db, past.inode, past.rev_from):
             return False
@@ -301,7 +302,7 @@ class _PruneStep:
             self._rows_searched += len(rows)
             beyond = _excess_versions(rows, versions, following)
         for rev_from, rev_to, content, _ in beyond:
-            if not self._by_count.keeps(EndedRow(rev_from, rev_to)):
+            if not self._by_count.keeps(EndedRow(rev_from, rev_to, content, newest.inode)):
                 self._drop_version(newest.inode, rev_from, content)
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
@@ -312,17 +313,22 @@ class _PruneStep:
         if row is None:
             return
         inode, rev_from, rev_to, ended_ms, gone = row
-        if inode == PRUNED_INODE or self._by_count.keeps(EndedRow(rev_from, rev_to)):
+        if inode == PRUNED_INODE:
+            return
+        last = namespace.current_version(self._db, inode) if gone else None
+        if last is not None and last.is_directory:
+            return
+        # A deleted file is judged with its name, because the tombstone below makes reads of that name fail.
+        content = None if last is None else last.content
+        if self._by_count.keeps(EndedRow(rev_from, rev_to, content, inode)):
             return
         if gone:
-            if namespace.current_version(self._db, inode).is_directory:
-                return
             self._retire_removed_inode(inode, rev_to, ended_ms)
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
-            for version in older.fetchall():
+            for since, until, content in older.fetchall():
                 self._rows_searched += 1
-                if not self._by_count.keeps(EndedRow(version[0], version[1])):
-                    self._drop_version(inode, version[0], version[2])
+                if not self._by_count.keeps(EndedRow(since, until, content, inode)):
+                    self._drop_version(inode, since, content)
         # These revisions stay readable. Without a tombstone, a read would report that the file did not exist then.
         self._write_pruned_tombstone(newest, rev_from, rev_to, ended_ms)
         self._oldest_complete = max(self._oldest_complete, rev_to)

@@ -213,13 +213,10 @@ class Selection:
     def _is_in_history(self, span: VersionSpan) -> bool:
         """Return True if the history may list a kept version even without its kept row."""
         assert span.until is not None, "it is noncurrent"
-        if span.until <= self._history.oldest_revision and not self._is_in_snapshot(span):
+        is_name_protected = self._protections.keeps(EndedRow(span.revision, span.until))
+        if span.until <= self._history.oldest_revision and not is_name_protected:
             return False
         return self._find_end_of_row(span) is not None
-
-    def _is_in_snapshot(self, span: VersionSpan) -> bool:
-        assert span.until is not None, "it is noncurrent"
-        return self._protections.keeps(EndedRow(span.revision, span.until))
 
     def _find_end_of_row(self, span: VersionSpan) -> int | None:
         """Return the revision at which the version's row has ended: INTEGER_MAX if it is live, None if it is pruned."""
@@ -258,9 +255,10 @@ class Selection:
         return False
 
     def is_deletable(self, path: str, span: VersionSpan) -> bool:
-        """Return False if a snapshot includes the version, or if it lived on after a rename or an undelete."""
+        """Return False if the version is protected, or if it lived on after a rename or an undelete."""
         assert span.until is not None, "it is noncurrent"
-        if self._is_in_snapshot(span):
+        row = EndedRow(span.revision, span.until, span.version.content, span.version.inode, [path])
+        if self._protections.keeps(row):
             return False
         end = self._find_end_of_row(span)  # None if only a kept row or an ended object lock still has it
         if end == INTEGER_MAX:  # the row is live: the file was either deleted, or it has another path now

@@ -22,7 +22,7 @@ from raftfs.server.state.tables.pieces import ContentPiece, content_size, find_w
 
 VERSION_CONTENTS_SQL: Final = " UNION ALL ".join(
     f"SELECT content, size FROM {table} WHERE content IS NOT NULL"
-    for table in ("version", "version_past", "kept_version", "locked_version", "withheld_version")
+    for table in ("version", "version_past", "kept_version", "locked_version", "withheld_version", "read_hold")
 )
 """One row for each row that describes a version of a file, and so holds a reference to its content."""
 

@@ -18,12 +18,19 @@ from raftfs.server.state.version_tables.locked_versions import (
     next_locked_path,
     supports_object_lock,
 )
+from raftfs.server.state.version_tables.read_holds import (
+    supports_holds_of_paths,
+)
 
 
 def retaining_tables(db: sqlite3.Connection) -> list[str]:
     """Return the tables that reference contents apart from the history. Each has a path, rev_from, size and content."""
     tables = ["locked_version"] if supports_object_lock(db) else []
-    return [*tables, "kept_version", "withheld_version"] if supports_kept_versions(db) else tables
+    if supports_kept_versions(db):
+        tables += ["kept_version", "withheld_version"]
+    if supports_holds_of_paths(db):
+        tables.append("read_hold")
+    return tables
 
 
 def find_retained_version_at(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:

@@ -14,10 +14,11 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import CommitFile, SetSettings, SnapshotCreate
-from raftfs.server.state.files.snapshots import load_read_hold_snapshot_names
+from raftfs.server.state.commands import CommitFile, ReadHold, SetSettings, SnapshotCreate
 from raftfs.server.state.tables.patches import find_patched
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.service.placed_chunks import set_placement
 from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, until
 
@@ -95,7 +96,7 @@ async def test_paginated_listing_protects_its_revision_from_pruning(three: FakeC
 async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_down(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     then = ReadOptions(revision=old.revision)
-    with three.services["n3"].files.holds.hold_for_download(old.revision, "archive"):
+    with three.services["n3"].files.holds.holding(Claim(ReadHold("/", old.revision), True, "", "download")):
         await three.put("/f", b"new")
         await prune(three)
         three.network.down.add("n3")
@@ -111,7 +112,7 @@ async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_d
 async def test_new_leader_gives_clients_time_to_renew_their_holds(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     then = ReadOptions(revision=old.revision)
-    with three.leader.files.holds.hold_for_download(old.revision, "file"):
+    with three.leader.files.holds.holding(Claim(ReadHold("/", old.revision), True, "", "download")):
         await three.put("/f", b"new")
         await prune(three)
     three.log.set_leader("n2")
@@ -125,10 +126,10 @@ async def test_new_leader_gives_clients_time_to_renew_their_holds(three: FakeClu
 
 async def test_hold_of_an_open_file_is_recorded_before_pruning_is_due(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
-    three.services["n3"].files.hold_open_file("/f", old.revision)
+    three.services["n3"].files.hold_open_entry(old, old.revision)
     await three.leader.collector.run_round()  # polls the members
     await three.leader.retention.prune_history()
-    assert three.leader.reader.run_query(load_read_hold_snapshot_names)
+    assert three.leader.reader.run_query(load_read_holds)
 
 
 @pytest.mark.parametrize("downloads", [70, pytest.param(1000, marks=pytest.mark.deep)])
@@ -136,12 +137,14 @@ async def test_many_downloads_each_protect_their_own_revision(three: FakeCluster
     with ExitStack() as holds:
         for number in range(downloads):
             last, _ = await three.put("/f", b"%d" % number)
-            holds.enter_context(three.services["n2"].files.holds.hold_for_download(last.revision, "archive"))
+            holds.enter_context(
+                three.services["n2"].files.holds.holding(Claim(ReadHold("/", last.revision), True, "", "download"))
+            )
         await three.put("/f", b"new")
         await prune(three)
         assert await three.read("n2", "/f", ReadOptions(revision=last.revision)) == b"%d" % (downloads - 1)
     await prune(three)
-    assert not three.leader.reader.run_query(load_read_hold_snapshot_names)
+    assert not three.leader.reader.run_query(load_read_holds)
 
 
 @pytest.mark.deep
@@ -149,11 +152,11 @@ async def test_revision_holds_do_not_count_towards_the_snapshot_limit(three: Fak
     old, _ = await three.put("/f", b"old")
     for number in range(limits.SNAPSHOTS_MAX - 1):
         await three.leader.proposer.propose(SnapshotCreate(str(number), 0, None))
-    with three.leader.files.holds.hold_for_download(old.revision, "archive"):
+    with three.leader.files.holds.holding(Claim(ReadHold("/", old.revision), True, "", "download")):
         new, _ = await three.put("/f", b"new")
         await prune(three)
         await three.leader.proposer.propose(SnapshotCreate("last", 0, None))
-        with three.leader.files.holds.hold_for_download(new.revision, "archive"):
+        with three.leader.files.holds.holding(Claim(ReadHold("/", new.revision), True, "", "download")):
             await three.put("/f", b"newest")
             await prune(three)
             found = [await three.read("n1", "/f", ReadOptions(revision=one.revision)) for one in (old, new)]

@@ -8,7 +8,8 @@ from typing import Any
 
 from raftfs import limits
 from raftfs.server.service import WriteOptions
-from raftfs.server.state.commands import CommitFile, SetLifecycle, Transaction
+from raftfs.server.service.read_holds import Claim
+from raftfs.server.state.commands import CommitFile, ReadHold, SetLifecycle, Transaction
 from raftfs.server.state.lifecycle.table import load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from tests.server.service.disk_space import make_disks_full, pack_bytes, poll_free_space, set_free_space
@@ -91,7 +92,7 @@ async def test_running_download_keeps_its_version(three: FakeCluster) -> None:
     old, _ = await three.put("/logs/a", b"old", parents=True)
     await three.put("/logs/a", b"new")
     await set_rule(three, noncurrent_s=5)
-    with three.services["n3"].files.holds.hold_for_download(old.revision, "file"):
+    with three.services["n3"].files.holds.holding(Claim(ReadHold("/", old.revision), True, "", "download")):
         await run_after(three, 10)
         assert totals(three) == PassTotals()
     await three.leader.retention.prune_history()

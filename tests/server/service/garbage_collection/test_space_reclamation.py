@@ -10,10 +10,11 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine
-from raftfs.server.state.commands import SetSettings
-from raftfs.server.state.files.snapshots import load_read_hold_snapshot_names
+from raftfs.server.state.commands import ReadHold, SetSettings
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.service.disk_space import BIG, make_disks_full, pack_bytes, poll_free_space, set_free_space
 from tests.server.service.repair.journals import build_journal
 from tests.support.three_services import GRACE_S, FakeCluster, fake_cluster, until
@@ -86,13 +87,13 @@ async def test_download_does_not_block_pruning_while_a_majority_is_full(tmp_path
     async with fake_cluster(tmp_path) as three:
         old, _ = await three.put("/f", b"old")
         await three.put("/f", b"new")
-        with three.leader.files.holds.hold_for_download(old.revision, "archive"):
+        with three.leader.files.holds.holding(Claim(ReadHold("/", old.revision), True, "", "download")):
             make_disks_full(three, "n3")
             await prune(three)
-            assert three.leader.reader.run_query(load_read_hold_snapshot_names)
+            assert three.leader.reader.run_query(load_read_holds)
             make_disks_full(three, "n2")
             await prune(three)
-            assert not three.leader.reader.run_query(load_read_hold_snapshot_names)
+            assert not three.leader.reader.run_query(load_read_holds)
 
 
 async def test_member_that_cannot_apply_the_log_collects_chunks_using_the_leaders_state(tmp_path: Path) -> None:

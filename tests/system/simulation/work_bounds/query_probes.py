@@ -16,7 +16,6 @@ from raftfs.server.state.commands import Person
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.files.quotas import load_quota
-from raftfs.server.state.files.snapshots import load_read_hold_snapshot_names, load_snapshots
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
@@ -29,6 +28,7 @@ from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 from raftfs.server.state.tables.steady_time import is_anything_locked
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
+from raftfs.server.state.version_tables.read_holds import load_read_holds, load_snapshots
 from tests.system.simulation.work_bounds.large_state import CHUNK_BYTES, digest, lease
 from tests.system.simulation.work_bounds.metered_store import MeteredStore
 
@@ -100,7 +100,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         Reader.applied_position, Reader.are_standby_paths_read_only, Reader.bindings, Reader.clock_ms,
         Reader.cluster_identity, Reader.cors_origins, load_erasure_log_indexes, Reader.failed_replication_paths,
         Reader.has_quotas, is_anything_locked, Reader.is_visible_revision_pinned, Reader.lag_reports,
-        Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, load_read_hold_snapshot_names,
+        Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, load_read_holds,
         Reader.replicated_objects, Reader.revision, Reader.settings, load_snapshots, Reader.standby_marker,
         load_backup_reports, has_unreferenced_contents, is_storage_declared_encrypted,
     )  # fmt: skip

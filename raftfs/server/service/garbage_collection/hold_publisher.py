@@ -1,0 +1,192 @@
+"""Records the members' read holds in the replicated state, where every way of deleting respects them.
+
+The leader does this just before it deletes history, so a read that ends earlier costs no write. An open file outlives
+the node that has its hold, so while there are any, the leader records each change within a few seconds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+import msgspec
+
+from raftfs import limits
+from raftfs.common import paths
+from raftfs.common.net.decoding import UNDECODABLE
+from raftfs.compatibility.formats import Since
+from raftfs.errors import InvalidRequest, Pruned, RaftfsError
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state.commands import ReadHold, SetReadHolds, SnapshotCreate, SnapshotDelete
+from raftfs.server.state.history.holding import find_entry_of_hold
+from raftfs.server.state.version_tables.read_holds import load_read_holds, snapshot_name_of
+
+_Statuses: TypeAlias = Mapping[str, NodeStatus | None]
+
+_REQUEST: Final = "holds"  # only from format 9 on, when all members support it
+_REQUEST_S_MAX: Final = 5.0
+_BATCH_NAMES: Final = limits.PRUNE_ROWS_MAX  # a command ends with the path that reaches this number of names
+
+
+class _Report(msgspec.Struct, frozen=True, array_like=True):
+    """The holds of one member."""
+
+    files: frozenset[ReadHold] = frozenset()
+    directories: frozenset[ReadHold] = frozenset()
+
+
+class HoldPublisher:
+    def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
+        self._context = context
+        self._proposer = proposer
+        self._cluster = cluster
+        self._lock = asyncio.Lock()
+        self._published: dict[str, tuple[float, int]] = {}  # see ``_count_changes``
+        self._has_recorded_holds = False
+        self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
+        self._epoch: object = None  # changes with each election and restart
+        self._inherited: set[ReadHold] = set()  # the holds that were recorded when this epoch was first seen
+        self._inherited_until_s = -math.inf
+        context.transport.set_handler(_REQUEST, self._on_request)
+
+    async def publish_changes(self, polled: _Statuses) -> None:
+        """Publish if the last poll of the members shows a change. A full disk has no space for such log entries."""
+        if not self._context.consensus.is_leader or self._is_cluster_full(polled):
+            return
+        is_needed = self._cluster.has_open_files or self._has_recorded_holds
+        if is_needed and _count_changes(polled) != self._published:
+            await self.publish(will_prune=False)
+
+    async def publish(self, *, will_prune: bool) -> None:
+        """With ``will_prune``, all present holds are committed when this returns."""
+        async with self._lock:
+            await self._publish(adds=will_prune or self._cluster.has_open_files)
+
+    async def _publish(self, *, adds: bool) -> None:
+        recorded = self._context.reader.run_query(load_read_holds)
+        self._has_recorded_holds = bool(recorded)
+        active_format = self._context.reader.applied_position().format
+        if not (recorded or adds) or active_format < Since.READ_HOLDS:
+            return
+        has_paths = active_format >= Since.HOLDS_OF_PATHS
+        statuses = await self._cluster.query_statuses()
+        queries = [self._query(member, status, has_paths=has_paths) for member, status in statuses.items()]
+        reports = dict(zip(statuses, await asyncio.gather(*queries), strict=True))
+        needed = self._find_needed(recorded, statuses, reports)
+        added = needed - recorded if adds else set()
+        self._has_recorded_holds = bool(recorded or added)
+        if has_paths:
+            await self._record(added, recorded - needed)
+        else:
+            await self._record_as_snapshots(added, recorded - needed)
+        self._published = _count_changes({member: statuses[member] for member in reports if reports[member]})
+
+    def _find_needed(
+        self, recorded: set[ReadHold], statuses: _Statuses, reports: Mapping[str, _Report | None]
+    ) -> set[ReadHold]:
+        unreachable = [member for member, report in reports.items() if report is None]
+        needed = self._find_inherited(recorded, statuses) & recorded
+        if self._is_any_outage_recent(unreachable, has_recorded=bool(recorded)):
+            needed |= recorded  # they may belong to that member
+        directories = set[ReadHold]()
+        for report in filter(None, reports.values()):
+            needed |= report.files
+            directories |= report.directories
+        if not self._is_cluster_full(statuses):
+            return needed | directories
+        # A directory's hold can keep any amount of data, and must not prevent the cluster from freeing space.
+        return {hold for hold in needed - directories if hold.path != paths.ROOT}
+
+    async def _query(self, member: str, status: NodeStatus | None, *, has_paths: bool) -> _Report | None:
+        if status is None:
+            return None
+        if not (has_paths and status.held_revisions):
+            return _Report(directories=frozenset(ReadHold(paths.ROOT, one) for one in status.held_revisions))
+        if member == self._cluster.node_id:
+            return self._own_report()
+        try:
+            response = await self._context.transport.request(member, _REQUEST, b"", timeout_s=_REQUEST_S_MAX)
+            return msgspec.msgpack.decode(response, type=_Report)
+        except (RaftfsError, *UNDECODABLE):
+            return None
+
+    async def _on_request(self, _peer: str, _payload: memoryview) -> bytes:
+        return msgspec.msgpack.encode(self._own_report())
+
+    def _own_report(self) -> _Report:
+        claims = self._context.holds.ages_s()
+        return _Report(
+            files=frozenset(claim.hold for claim in claims if not claim.is_directory),
+            directories=frozenset(claim.hold for claim in claims if claim.is_directory),
+        )
+
+    async def _record(self, added: set[ReadHold], released: set[ReadHold]) -> None:
+        for batch in _batches(filter(self._can_be_recorded, sorted(added))):
+            await self._proposer.propose(SetReadHolds(added=batch))
+        for batch in _batches(sorted(released)):
+            await self._proposer.propose(SetReadHolds(released=batch))
+
+    def _can_be_recorded(self, hold: ReadHold) -> bool:
+        """A hold that came too late is reported until it expires, and must not cost a log entry each time."""
+        reader = self._context.reader
+        return hold.revision <= reader.newest_revision() and reader.run_query(find_entry_of_hold, hold) is not None
+
+    async def _record_as_snapshots(self, added: set[ReadHold], released: set[ReadHold]) -> None:
+        """Before format 9, a hold keeps the whole tree."""
+        for hold in sorted(added):
+            with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
+                await self._proposer.propose(SnapshotCreate(snapshot_name_of(hold), hold.revision, None))
+        for hold in sorted(released):
+            await self._proposer.propose(SnapshotDelete(snapshot_name_of(hold)))
+
+    def _is_any_outage_recent(self, unreachable: list[str], *, has_recorded: bool) -> bool:
+        now_s = self._context.clock.monotonic()
+        known = self._unreachable_since_s if has_recorded else {}  # without holds, the last round may be long ago
+        keys = [(self._context.consensus.term, member) for member in unreachable]
+        self._unreachable_since_s = {key: known.get(key, now_s) for key in keys}
+        return any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._unreachable_since_s.values())
+
+    def _find_inherited(self, recorded: set[ReadHold], statuses: _Statuses) -> set[ReadHold]:
+        """Return the holds that their clients may not have renewed yet, after an outage or a restart."""
+        now_s = self._context.clock.monotonic()
+        starts_s = {member: status.started_s for member, status in statuses.items() if status}
+        epoch = (self._context.consensus.term, starts_s)
+        if epoch != self._epoch:
+            self._epoch = epoch
+            self._inherited = set(recorded)
+            self._inherited_until_s = now_s + limits.HOLD_GRACE_S
+        return self._inherited if now_s < self._inherited_until_s else set()
+
+    def _is_cluster_full(self, statuses: _Statuses) -> bool:
+        """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
+        if self._context.space.full:
+            return True
+        voters = self._context.consensus.configuration.voters
+        full = [status.full for name, status in statuses.items() if status is not None and name in voters]
+        if not any(full):
+            return False
+        return full.count(False) < max(len(voters) // 2 + 1, self._context.reader.placement().write_quorum)
+
+
+def _count_changes(statuses: _Statuses) -> dict[str, tuple[float, int]]:
+    """Return a value that differs whenever a member's holds do."""
+    return {member: (status.started_s, status.hold_changes) for member, status in statuses.items() if status}
+
+
+def _batches(holds: Iterable[ReadHold]) -> Iterator[list[ReadHold]]:
+    batch = []
+    names = 0
+    for hold in holds:
+        batch.append(hold)
+        names += hold.path.count("/")
+        if names >= _BATCH_NAMES:
+            yield batch
+            batch = []
+            names = 0
+    if batch:
+        yield batch
