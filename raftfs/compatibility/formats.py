@@ -79,3 +79,4 @@ class Since:
     RECORDED_ID_CHANGES: Final = 8  # backups and standbys learn of a kept version's new ID
 
     HOLDS_OF_PATHS: Final = 9  # a read hold keeps one file or directory, not the whole tree
+    READ_WINDOW: Final = 9  # lifecycle rules and expendable history respect it too

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftfs.errors import Pruned
+from raftfs.limits import HISTORY_READ_S
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Author,
@@ -280,7 +281,7 @@ def test_noncurrent_versions_release_their_contents(driver: Driver) -> None:
         driver.do(command)
     set_rule(driver, noncurrent_s=10)
     assert not run_pass(driver)
-    wait(driver, 10)
+    wait(driver, HISTORY_READ_S)
     before = files(driver)
     run_pass(driver)
     assert files(driver) == before == ["/logs/replaced", "/logs/restored", "/moved"]
@@ -303,7 +304,7 @@ def test_large_deleted_directory_is_released_and_pruned_in_small_steps(driver: D
         driver.do(Transaction([], [CommitFile(f"/logs/d/{part}-{n}", 1, data=b"x", parents=True) for n in range(500)]))
     driver.do(Remove("/logs/d", recursive=True))
     set_rule(driver, noncurrent_s=1)
-    wait(driver, 2)
+    wait(driver, HISTORY_READ_S)
     run_pass(driver)
     assert stored_contents(driver) == 0
     driver.do(SetSettings({"history_age_s": 0}))
@@ -326,7 +327,7 @@ def test_snapshot_keeps_what_it_holds(driver: Driver) -> None:
     write(driver, "/logs/b", "/logs/b")
     set_rule(driver, expire_s=1, noncurrent_s=1)
     for _ in range(2):
-        wait(driver, 2)
+        wait(driver, HISTORY_READ_S)
         run_pass(driver)
     assert (files(driver), stored_contents(driver)) == ([], 2)
     assert driver.read("/logs/d/a", snapshot) == b"/logs/d/a"
@@ -399,7 +400,7 @@ def test_locked_version_outlasts_the_rule(driver: Driver) -> None:
     revision = driver.stat("/logs/d/held").revision
     assert driver.do(SetLegalHold("/logs/d/held", revision, True)).code is Code.OK
     for _ in range(2):
-        wait(driver, 2)
+        wait(driver, HISTORY_READ_S)
         driver.do(
             Expire("/logs", version_of(driver), nominate(driver, *files(driver)), ["/logs/d/held", "/logs/d/free"])
         )

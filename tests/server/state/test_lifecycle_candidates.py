@@ -7,6 +7,7 @@ import sqlite3
 
 import pytest
 
+from raftfs.limits import HISTORY_READ_S
 from raftfs.server.state.commands import CommitFile, MakeDirectory, Remove, Rename, SetMetadata
 from raftfs.server.state.lifecycle.candidates import CandidateWalk, Step
 from raftfs.server.state.lifecycle.selection import Selection
@@ -91,7 +92,7 @@ def test_walk_skips_new_files_and_the_names_of_deleted_versions(driver: Driver) 
     set_rule(driver, expire_s=60, noncurrent_s=60)
     write(driver, "/logs/a/gone", "/logs/gone")
     for _ in range(2):
-        wait(driver, 61)
+        wait(driver, HISTORY_READ_S)
         assert len(driver.reader.run_query(_candidates)) == 2
         run_pass(driver)
     write(driver, "/logs/a/new", "/logs/new", "/logs/new")

@@ -63,7 +63,7 @@ def test_rule_for_noncurrent_versions_deletes_only_noncurrent_markers(driver: Dr
 
 
 def test_oldest_versions_are_deleted_first_in_bounded_steps(tmp_path: Path) -> None:
-    with Driver(tmp_path / "state.db", partial(open_test_machine, prune_rows_max=2)) as driver:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, prune_rows_max=2, history_read_s=0)) as driver:
         write(driver, *["/logs/f"] * 4)
         must(driver, c.SnapshotCreate("of-the-current-version"))
         version = set_rule(driver, noncurrent_s=1)

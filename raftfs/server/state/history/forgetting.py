@@ -36,7 +36,7 @@ from raftfs.server.state.queries.path_history import (
     is_file_or_delete_marker,
     name_bindings,
 )
-from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import are_all_versions_kept
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -301,24 +301,24 @@ class VersionForgetter:
         return detail
 
     def _try_archive_removed_file(self, path: str, span: _VersionAtPath) -> bool:
-        """Move a deleted file's last version to ``version_past``; otherwise it would stay among the live rows until it
-        is pruned. Return False if the file was renamed rather than deleted, and so may still be live."""
+        """Return False if the file was renamed rather than deleted, and so may still be live."""
         binding = span.binding
         if (removed := find_removed_name(self._db, path, binding.until)) is None:
             return False
-        parent, name, ancestors = removed
         assert binding.ended_ms is not None, "it has ended"
-        if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
-            namespace.retire_name(self._db, parent, name, binding.until, binding.ended_ms, moved=True)
-            self._tree.quotas.add_usage_to_directories(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
-        else:
-            self._db.execute(
-                "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?",
-                (parent, name, binding.until),
-            )
-        self._db.execute("DELETE FROM version WHERE inode = ?", (span.version.inode,))
-        self._db.execute(
-            "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (*span.version, binding.until, binding.ended_ms),
-        )
+        archive_removed_file(self._tree, removed, span.version, binding.until, binding.ended_ms)
         return True
+
+
+def archive_removed_file(tree: FileTree, removed: RemovedName, version: VersionRow, until: int, ended_ms: int) -> None:
+    """Move a deleted file's last version to ``version_past``, where pruning by count finds it."""
+    db = tree.db
+    parent, name, ancestors = removed
+    if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
+        namespace.retire_name(db, parent, name, until, ended_ms, moved=True)
+        tree.quotas.add_usage_to_directories(ancestors, NO_USAGE.minus(Usage(1, version.size)))
+    else:
+        query = "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?"
+        db.execute(query, (parent, name, until))
+    db.execute("DELETE FROM version WHERE inode = ?", (version.inode,))
+    db.execute("INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*version, until, ended_ms))

@@ -64,7 +64,7 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
         Protection.READ_HOLD: ALWAYS,
         Protection.RETAINED_COPY: NEVER,  # a rule deletes a policy's copy too; a locked version is never due
         Protection.KEEPING_JOB: NEVER,  # likewise
-        Protection.READ_WINDOW: NEVER,
+        Protection.READ_WINDOW: Since.READ_WINDOW,  # the version is hidden at once, as by ``PERMANENT``
     },
     Deletion.EXPENDABLE: {
         Protection.SNAPSHOT: ALWAYS,

@@ -22,6 +22,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.history.forgetting import archive_removed_file
 from raftfs.server.state.lifecycle.implicit_directories import ImplicitDirectories
 from raftfs.server.state.lifecycle.purges import record_purge
 from raftfs.server.state.lifecycle.selection import Selection
@@ -38,6 +39,7 @@ from raftfs.server.state.tables.revision_spans import first_revision_of_command
 from raftfs.server.state.version_tables.forgotten import add_forgotten_version
 from raftfs.server.state.version_tables.kept_versions import delete_kept_row, find_kept_revision
 from raftfs.server.state.version_tables.locked_versions import delete_positioned_row
+from raftfs.server.state.version_tables.pruning_cursors import restart_revision
 
 
 class Expirer:
@@ -161,14 +163,31 @@ class Expirer:
             "SELECT inode, rev_from, content FROM version_past WHERE inode = ? AND rev_from BETWEEN ? AND ?",
             (span.version.inode, first_revision_of_command(self._db, span.revision), span.revision),
         ).fetchall()
+        revisions = [revision for _, revision, _ in rows]
+        removed = None
+        if span.revision not in revisions:
+            removed = selection.find_removed_name(path, span.until)
+            assert removed is not None, "the selection has checked it"
+        if selection.may_have_readers(span):
+            self._hide_version(path, span, revisions, removed)
+            return
         for inode, revision, content in rows:
             self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, revision))
             self._tree.contents.release(content)
-        if span.revision not in (row[1] for row in rows):
-            found = selection.find_removed_name(path, span.until)
-            assert found is not None, "the selection has checked it"
-            self._delete_removed_file(found, span.version, span.until, before)
+        if removed is not None:
+            self._delete_removed_file(removed, span.version, span.until, before)
         self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (span.until,))
+
+    def _hide_version(self, path: str, span: VersionSpan, revisions: list[int], removed: RemovedName | None) -> None:
+        """Take a version out of the path's history, and leave its rows, which began at ``revisions``, to pruning."""
+        assert span.until is not None, "it is noncurrent"
+        assert span.ended_ms is not None
+        restart_revision(self._db, span.until)
+        if removed is not None:
+            ended_ms = min(span.ended_ms, self._meta.clock_ms)  # a clock rewind may not have reached the name's row
+            archive_removed_file(self._tree, removed, span.version, span.until, ended_ms)
+        for revision in sorted({*revisions, span.revision}):
+            add_forgotten_version(self._db, path, revision, span.until, inode=span.version.inode)
 
     def _delete_removed_file(self, found: RemovedName, version: VersionRow, removed_at: int, before: int) -> None:
         """Delete the last version of a deleted file, which is still among the live rows."""

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from raftfs.common import paths
 from raftfs.common.buckets import VERSIONING_KEY
 from raftfs.common.lifecycle_rules import end_of_age_ms, matches
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
 from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
@@ -139,7 +140,11 @@ class Selection:
     def examine_history(self, path: str) -> DueHistory:
         if self.is_replicated(path):  # the rules come from the source, and must not destroy the standby's history
             return DueHistory([], [], locked=0, scanned=1)
-        rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
+        if self._meta.format >= Since.READ_WINDOW:  # it also counts the hidden versions, of which there can be many
+            history = self._history.iter_resumable(path)
+        else:
+            history = self._history.iter_versions_and_deletions(path)
+        rows = list(islice(history, self._bounds.undelete_rows_max))
         items = [one for one in rows if is_file_or_delete_marker(one)]
         is_complete = len(rows) < self._bounds.undelete_rows_max
         due = self._examine_items(path, items, noncurrent=0, is_complete=is_complete)
@@ -264,6 +269,15 @@ class Selection:
         if end == INTEGER_MAX:  # the row is live: the file was either deleted, or it has another path now
             return self.find_removed_name(path, span.until) is not None
         return end == span.until
+
+    def may_have_readers(self, span: VersionSpan) -> bool:
+        """Return True if a due version is within the read window, so that pruning has yet to pass it."""
+        assert span.until is not None, "it is noncurrent"
+        assert span.ended_ms is not None
+        if not self._protections.is_too_recent(span.until, span.ended_ms):
+            return False
+        (passed,) = self._db.execute("SELECT max(by_number, oldest) FROM pruning").fetchone()
+        return bool(span.until > passed)  # unless the window was shorter then
 
     def _is_locked(self, path: str, origin: int) -> bool:
         return self.has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)

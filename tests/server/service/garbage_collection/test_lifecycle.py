@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from raftfs import limits
+from raftfs.limits import HISTORY_READ_S
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state.commands import CommitFile, ReadHold, SetLifecycle, Transaction
@@ -49,7 +50,7 @@ async def test_full_disks_get_their_chunks_and_packs_back(three: FakeCluster) ->
     await set_rule(three, expire_s=60, noncurrent_s=10)
     await run_after(three, 61)
     assert totals(three) == PassTotals(11, 13 * SIZE, 11, 13 * SIZE)
-    await run_after(three, 11)
+    await run_after(three, HISTORY_READ_S)
     await three.leader.retention.prune_history()
     await three.collect_garbage()
     for name, service in three.services.items():
