@@ -7,55 +7,52 @@ import pytest
 
 from raftfs import AsyncClient, errors, limits
 from raftfs.diagnosis import find_problems
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.server.service.files import operations
 from raftfs.server.service.read_holds import Claim, ReadHolds
 from raftfs.server.state.commands import ReadHold
-from raftfs.server.state.version_tables.read_holds import load_read_holds
-from tests.support.three_services import until
-from tests.system.security.token_requests import AUTH, ROOT
+from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster
+
+pytestmark = pytest.mark.cluster
 
 LARGE = bytes(24 * 1024 * 1024)  # larger than the socket buffers
 
 
-@pytest.fixture
-async def cluster(tmp_path):
-    async with InProcessCluster(tmp_path, nodes=3, auth=AUTH, chunk_grace_s=2, collect_period_s=0.2) as cluster:
+@pytest.fixture(scope="module")
+def cluster():
+    options = {"reserve_bytes": SMALL_RESERVE_BYTES, "chunk_grace_s": 3, "collect_period_s": 0.5}
+    with run_cluster(nodes=3, auth=True, **options) as cluster:
         yield cluster
 
 
 @pytest.fixture
 async def root(cluster):
-    async with AsyncClient(cluster.urls, token=ROOT) as root:
+    async with AsyncClient(cluster.url, token=f"@{cluster.token}") as root:
+        await root.admin.cluster.set_settings({"history_age_s": 5})
         await root.write("/web/places.db", LARGE, parents=True)
         await root.write("/secret", b"secret")
         yield root
 
 
 async def delete_permanently(root, path):
-    await root.admin.cluster.set_settings(history_age_s=0)
     await root.history.delete(path, [(await root.stat(path)).revision])
 
 
-async def wait_for_reader(root):
+async def wait_for_reader(root, token):
     async with asyncio.timeout(60):
         while True:
             status = await root.admin.cluster.status()
-            if [reader.delays for reader in status.readers] == ["erasure"]:
+            if [(reader.token, reader.delays) for reader in status.readers] == [(token, "erasure")]:
                 return status
             await asyncio.sleep(0.1)
 
 
-async def test_open_file_delays_only_its_own_erasure_until_its_token_is_revoked(cluster, root, monkeypatch):
-    monkeypatch.setattr(operations, "OPEN_FILE_HOLD_S", 2.5 * limits.OPEN_FILE_RENEWAL_S)
+async def test_open_file_delays_only_its_own_erasure_until_its_token_is_revoked(cluster, root):
     token = await root.admin.tokens.create("web", ["reader:/web"])
-    async with AsyncClient(cluster.urls, token=token) as web, web.open("/web/places.db", "rb") as file:
-        await until(lambda: cluster.nodes["n1"].service.reader.run_query(load_read_holds))
+    async with AsyncClient(cluster.url, token=token) as web, web.open("/web/places.db", "rb") as file:
         await delete_permanently(root, "/secret")
         assert (await root.admin.cluster.wait_erased(timeout=60)).readers == []
 
         await delete_permanently(root, "/web/places.db")
-        status = await wait_for_reader(root)
+        status = await wait_for_reader(root, "web")
         assert (status.readers[0].token, status.readers[0].path) == ("web", "/web/places.db")
         assert status.readers[0].age_s > 0
         assert status.readers[0].describe() in [problem.what for problem in find_problems(status, [])]
@@ -70,15 +67,16 @@ async def test_open_file_delays_only_its_own_erasure_until_its_token_is_revoked(
 
 @pytest.mark.parametrize(("route", "path"), [("files", "/web/places.db"), ("archive", "/web")])
 async def test_stalled_download_from_a_follower_is_named(cluster, root, route, path):
-    token = await root.admin.tokens.create("web", ["reader:/web"])
+    follower = min({*cluster.nodes} - {cluster.leader()})
+    token = await root.admin.tokens.create(route, ["reader:/web"])
     async with (
         aiohttp.ClientSession(headers={"Authorization": f"Bearer {token}"}) as http,
-        http.get(f"{cluster.nodes['n2'].url}/v1/{route}{path}") as download,
+        http.get(f"{cluster.url_of(follower)}/v1/{route}{path}") as download,
     ):
         await download.content.readexactly(1)
         await delete_permanently(root, "/web/places.db")
-        (reader,) = (await wait_for_reader(root)).readers
-        assert (reader.token, reader.path, reader.member) == ("web", path, "n2")
+        (reader,) = (await wait_for_reader(root, route)).readers
+        assert (reader.token, reader.path, reader.member) == (route, path, follower)
         assert len(await download.content.read()) >= len(LARGE) - 1
 
 
