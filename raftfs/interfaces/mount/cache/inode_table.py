@@ -67,6 +67,11 @@ class InodeTable:
         """True if the store is known to keep the identity of files and the times of name changes."""
         return self.store_format >= max(Since.FILE_IDENTITY, Since.DIRECTORY_TIMES)
 
+    @property
+    def has_holds_of_paths(self) -> bool:
+        """False if a read hold may keep the whole tree, which is too much for files that stay open for months."""
+        return self.store_format >= Since.HOLDS_OF_PATHS
+
     def __getitem__(self, node_id: int) -> Inode:
         """Return the inode with this node ID, or raise FuseError (ESTALE)."""
         node = self._find_by_id(node_id)

@@ -44,7 +44,10 @@ class CacheInvalidator:
         try:
             async for revision, events in self._view.store.watch_with_progress(top, since):
                 for event in events:
+                    self._view.open_versions.apply_event(event, since)
                     self._apply_event(event)
+                    since = event.revision
+                since = revision
                 self._validator.note_watch_progress(revision)
         finally:
             self._view.invalidate_root_attributes(is_watching=False)

@@ -22,6 +22,7 @@ from raftfs.interfaces.mount.cache.kernel_cache import KernelCache
 from raftfs.interfaces.mount.cache.kernel_names import StaleNameGuard, stale_cached_path
 from raftfs.interfaces.mount.cache.listings import ListingCache
 from raftfs.interfaces.mount.cache.lookup_prefetch import LookupPrefetcher
+from raftfs.interfaces.mount.cache.open_versions import OpenVersions
 from raftfs.interfaces.mount.cache.permissions import WritePermissions
 from raftfs.interfaces.mount.cache.replies import Owner
 from raftfs.interfaces.mount.cache.validation import CacheValidator
@@ -72,6 +73,7 @@ class CachedView:
         self._invalidate_pages, self._invalidate_attributes = invalidate_pages, invalidate_attributes
         self.kernel = KernelCache(tree, validator, invalidate_attributes_now, lambda: invalidate_attributes(tree.root))
         self.listings = ListingCache()
+        self.open_versions = OpenVersions(store, tree)
         self._invalidation_locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by node ID
         self.permissions = WritePermissions(store, tree, self._invalidate_all_attributes)
         # The kernel may cache the mounted directory's attributes only while the watch is running.

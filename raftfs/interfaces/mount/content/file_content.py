@@ -24,6 +24,7 @@ from raftfs.common.disk.file_attributes import MODE, for_new_contents
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import (
     Conflict,
+    Forbidden,
     InvalidRequest,
     IsADirectory,
     LeaseLost,
@@ -41,6 +42,7 @@ from raftfs.errors import (
 from raftfs.interfaces.mount.cache.identity_marks import existing_or_new_mark
 from raftfs.interfaces.mount.cache.inode_table import InodeTable
 from raftfs.interfaces.mount.cache.inodes import Inode
+from raftfs.interfaces.mount.cache.open_versions import OpenVersions
 from raftfs.interfaces.mount.cache.validation import CacheValidator
 from raftfs.interfaces.mount.content.dirty_extents import (
     EXTENT_BYTES_MAX,
@@ -113,6 +115,7 @@ class FileContent:
         node: Inode,
         disk_cache: DiskCache | None,
         spill_space: SpillSpace,
+        open_versions: OpenVersions,
     ) -> None:
         self._store, self._tree, self._validator, self._locks, self._node = store, tree, validator, locks, node
         self._disk_cache = disk_cache
@@ -142,6 +145,8 @@ class FileContent:
         self._version = node.observed
         # Always has the same ``contents_revision`` as ``_version``.
         self._reader = FileVersionReader(store, node.observed, disk_cache)
+        self._open_versions = open_versions
+        self._open_version = open_versions.open(node)  # protects ``_version`` from pruning
         self._spill_space = spill_space
         self._spill_file: SpillFile | None = None
 
@@ -188,6 +193,9 @@ class FileContent:
             self._reader = FileVersionReader(
                 self._store, self._node.observed, self._disk_cache, limits.MOUNT_CACHE_UNCHANGED_S
             )
+        if self._version.entry.revision != self._node.entry.revision:
+            self._open_versions.close(self._open_version)
+            self._open_version = self._open_versions.open(self._node)
         self._version = self._node.observed
 
     def cache_version_data(self, contents_revision: FileRevision, data: bytes) -> None:
@@ -239,20 +247,36 @@ class FileContent:
                     raise FuseError(errno.ESTALE) from None
 
     async def _try_reopen_pruned_reader(self, reader: FileVersionReader) -> bool:
-        """Recover from a pruned revision: if the file's content is unchanged, read it at the current revision from now
-        on. Return False if the file has changed or no longer exists."""
-        path = self._tree.path(self._node)
-        if path is None:
-            return False
-        try:
-            observed = await self._store.read_entry(path)
-        except _NO_FILE_ERRORS:
-            return False
-        if observed.entry.contents_revision != reader.observed.entry.contents_revision:
+        """Recover from a pruned revision: read the same content at a later one from now on. Return False if the store
+        no longer has it."""
+        observed = await self._find_at_held_address(reader.observed) or await self._find_at_path(reader.observed)
+        if observed is None:  # the file may have changed just now, which moves or holds its version
+            await self._validator.wait_for_watch_to_catch_up()
+            observed = await self._find_at_held_address(reader.observed) or await self._find_at_path(reader.observed)
+        if self._reader is not reader:
+            return True
+        if observed is None:
             return False
         self._reader.close()
         self._reader = FileVersionReader(self._store, observed, self._disk_cache)
         return True
+
+    async def _find_at_held_address(self, pruned: EntryAtRevision) -> EntryAtRevision | None:
+        for path, revision in list(self._open_version.holds):
+            if revision > pruned.revision:
+                with suppress(Pruned, Forbidden, *_NO_FILE_ERRORS):
+                    entry = await self._store.stat(path, revision=revision)
+                    if _has_same_content(pruned.entry, entry):
+                        return EntryAtRevision(entry, revision)
+        return None
+
+    async def _find_at_path(self, pruned: EntryAtRevision) -> EntryAtRevision | None:
+        if (path := self._tree.path(self._node)) is not None:
+            with suppress(*_NO_FILE_ERRORS):
+                observed = await self._store.read_entry(path)
+                if _has_same_content(pruned.entry, observed.entry):
+                    return observed
+        return None
 
     async def write(self, start: int, data: bytes | memoryview, *, append: bool, thread: int = 0) -> None:
         """Write data at ``start``. With ``append``, it goes to wherever the file ends when it is saved, because other
@@ -702,8 +726,14 @@ class FileContent:
             upload.cancel()
         self._staged.discard()
         self._reader.close()
+        self._open_versions.close(self._open_version)
         if self._spill_file is not None:
             self._spill_file.close()
+
+
+def _has_same_content(known: Entry, found: Entry) -> bool:
+    """The revision alone does not tell: all files of a copied directory share it."""
+    return known.contents_revision == found.contents_revision and known.inode in (None, found.inode)
 
 
 def _join_extents(extents: Iterable[Extent]) -> bytes:

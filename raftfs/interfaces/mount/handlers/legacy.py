@@ -48,7 +48,7 @@ class LegacySupport:
     async def poll_format(self) -> None:
         """Learn whether the cluster has been upgraded. After an error, the mount keeps working as for older formats."""
         now_s = asyncio.get_running_loop().time()
-        if self._tree.has_format_6 or now_s < self._format_checked_s + _FORMAT_POLL_INTERVAL_S:
+        if self._tree.has_holds_of_paths or now_s < self._format_checked_s + _FORMAT_POLL_INTERVAL_S:
             return
         self._format_checked_s = now_s
         with suppress(RaftfsError):

@@ -171,7 +171,14 @@ class OpenFiles:
         content = self._contents.get(node)
         if content is None:
             content = FileContent(
-                self._store, self._tree, self._view.validator, self._locks, node, self._disk_cache, self._spill_space
+                self._store,
+                self._tree,
+                self._view.validator,
+                self._locks,
+                node,
+                self._disk_cache,
+                self._spill_space,
+                self._view.open_versions,
             )
             node.content = self._contents[node] = content
             node.ref_count += 1

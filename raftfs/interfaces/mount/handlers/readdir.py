@@ -37,12 +37,15 @@ class OpenDirectory:
         self._check = check  # from ``opendir``
         self._view, self._store, self._tree, self._node = view, view.store, view.tree, node
         node.ref_count += 1
+        self._holds = view.store._new_holds()  # while pages remain to be fetched
         self._rewind()
 
     def close(self) -> None:
+        self._holds.release()
         self._tree.release(self._node)
 
     def _rewind(self) -> None:
+        self._holds.release()
         self._entries: list[Dirent] = []  # the current page
         self._page_offset = _DOT_ENTRIES
         self._cursor: str | None = None  # where the listing continues after this page
@@ -144,6 +147,10 @@ class OpenDirectory:
         else:
             page = await self._store.read_directory_page(self._path, _PAGE_ENTRIES, self._cursor)
         self._cursor, self._revision = page.next, page.revision
+        if page.next is None:
+            self._holds.release()
+        elif self._tree.has_holds_of_paths:
+            self._holds.add(self._path, page.revision)
         first_offset = self._page_offset + len(self._entries)
         dirents = [_to_dirent(entry, offset) for offset, entry in enumerate(page.entries, first_offset)]
         if is_first and page.next is None:
