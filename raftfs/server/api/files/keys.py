@@ -9,6 +9,7 @@ from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.http.request import AuditedItem
 from raftfs.common.paths import normalize
+from raftfs.compatibility.formats import Since
 from raftfs.models import keys as shapes
 from raftfs.server.api.files.writing import ENTRY_UPDATED, entry_response
 from raftfs.server.api.protocol.bucket_headers import bucket_headers
@@ -82,7 +83,9 @@ class KeyRoutes(RouteGroup):
         return response
 
     def _with_ownership(self, command: PutDirectoryKey) -> PutDirectoryKey:
-        """Add the directory's mode and owner, because the command replaces all metadata."""
+        """Add the directory's mode and owner, if the data format does not preserve them."""
+        if self.service.reader.applied_position().format >= Since.DIRECTORY_OWNERSHIP:
+            return command
         present = self.service.reader.stat(command.path)
         if present is None:
             return command

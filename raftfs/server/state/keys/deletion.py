@@ -9,6 +9,7 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting
+from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import AppliedOperation, Code, KeyDeletion, Result
 from raftfs.server.state.files.object_conditions import require_condition
@@ -22,6 +23,7 @@ from raftfs.server.state.queries.version_lookup import FoundVersion
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.batch_insert import InsertBuffer
+from raftfs.server.state.tables.directory_marks import metadata_without_key
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.version_tables.locked_versions import rows_of_revision
 from raftfs.server.state.version_tables.version_ids import load_versioning
@@ -188,10 +190,13 @@ class KeyDeleter:
         attributes is removed even with its settings, or its bucket could never be emptied."""
         path = key.path
         is_empty = namespace.is_directory_empty(self._db, directory.inode)
-        has_attributes = directory.metadata is not None
+        has_attributes = self._directories.is_key(directory)
         step: c.Command
         if not is_empty or (has_attributes and self._directories.has_own_settings(path, directory)):
-            step = c.Transaction([], replacing_attributes(path, directory, {}, is_public=False))
+            remaining = {}
+            if self._meta.format >= Since.DIRECTORY_OWNERSHIP:
+                remaining = metadata_without_key(namespace.decode_record(directory.metadata).metadata)
+            step = c.Transaction([], replacing_attributes(path, directory, remaining, is_public=False))
         elif self._directories.has_quota(directory) and not key.may_lift_quota:
             parent, _ = paths.split(path)
             raise Rejected(Code.FORBIDDEN, f"{path} has a quota, so deleting it requires admin:{parent}")

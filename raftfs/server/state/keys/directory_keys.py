@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from raftfs.common.disk.file_attributes import ownership_of
+from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code, Result
 from raftfs.server.state.files.object_conditions import require_condition
@@ -24,7 +26,10 @@ def put_directory_key(tree: FileTree, run_step: Handler, command: c.PutDirectory
     if command.if_match is not None:
         require_revision_matches(path, present, command.if_match)
     create = c.MakeDirectory(path, parents=True, exist_ok=not command.if_absent)
-    attributes = replacing_attributes(path, present, command.metadata, is_public=command.public)
+    metadata = command.metadata
+    if present is not None and tree.meta.format >= Since.DIRECTORY_OWNERSHIP:
+        metadata = ownership_of(namespace.decode_record(present.metadata).metadata) | metadata
+    attributes = replacing_attributes(path, present, metadata, is_public=command.public)
     result = run_step(c.Transaction([], [create, *attributes]))
     if result.code is not Code.OK:
         return result

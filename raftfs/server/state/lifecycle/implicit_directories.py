@@ -8,6 +8,7 @@ from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import VersionRow
 
 
@@ -19,16 +20,21 @@ class ImplicitDirectories:
         self._db = tree.db
 
     def is_disposable(self, path: str, directory: VersionRow) -> bool:
-        """Return True for an empty directory inside a bucket that has no metadata, and that no setting refers to."""
+        """Return True for an empty directory inside a bucket that is no key, and that no setting refers to."""
         return (
             bucket_of(path) is not None
-            and directory.metadata is None
+            and not self.is_key(directory)
             and namespace.is_directory_empty(self._db, directory.inode)
             and not self.has_own_settings(path, directory)
             and path not in self._tree.history_policies.by_path
             and not overlaps_replicated_paths(self._db, path)
             and not self._is_shared(path)
         )
+
+    def is_key(self, directory: VersionRow) -> bool:
+        if self._tree.meta.format < Since.DIRECTORY_OWNERSHIP:
+            return directory.metadata is not None
+        return has_key_attributes(directory)
 
     def has_own_settings(self, path: str, directory: VersionRow) -> bool:
         """Return True if a quota, lifecycle rules or object lock would end with the directory."""

@@ -20,6 +20,7 @@ from raftfs.server.state.queries.path_history import NameBinding, is_directory, 
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.revision_spans import last_revision_before_command, last_revision_of_command
 from raftfs.server.state.version_tables.locked_versions import origin_of
@@ -182,7 +183,7 @@ class _Search:
         for name, *columns in rows.fetchall():
             ended = NameBinding(*columns)
             heapq.heappush(self._changes, _Change(-ended.until, paths.join(path, name), ended))
-        if version.metadata is None:
+        if not has_key_attributes(version):
             query = "SELECT inode, rev_from, rev_to, ended_ms FROM version_past WHERE inode = ? AND rev_to = ?"
             row = self._db.execute(query, (version.inode, version.rev_from)).fetchone()
             if row is not None:
@@ -190,4 +191,8 @@ class _Search:
 
     def _add_key(self, change: _Change) -> None:
         key = namespace.version_at(self._db, change.binding.inode, change.binding.since)
-        self._found.keys.append(DeletedKey(change.path, {**namespace.decode_record(key.metadata).metadata}))
+        if not has_key_attributes(key):  # only its mode or owner has changed
+            return
+        remainder = namespace.version_at(self._db, change.binding.inode, change.binding.until)
+        removals = dict.fromkeys(namespace.decode_record(remainder.metadata).metadata)
+        self._found.keys.append(DeletedKey(change.path, removals | namespace.decode_record(key.metadata).metadata))

@@ -19,6 +19,7 @@ from raftfs.server.state.queries.path_history import PastVersion, PathHistory, R
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
@@ -182,6 +183,6 @@ def _find_listed_directory(db: sqlite3.Connection, path: str, current: int) -> P
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None
-    if found.metadata is None and not namespace.is_directory_empty(db, found.inode):
+    if not has_key_attributes(found) and not namespace.is_directory_empty(db, found.inode):
         return None
     return PastVersion(namespace.to_stat(path, found), found.rev_from, None, None, False, current)

@@ -29,6 +29,7 @@ from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import ROOT_INODE
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
 
@@ -355,7 +356,7 @@ class KeyWalk:
                 continue
             below = _S3KeyWalkFrame(version.inode, key)
             is_empty = self._peek_entry(below) is None
-            if is_empty or version.metadata is not None:
+            if is_empty or has_key_attributes(version):
                 yield key, version
             if not is_empty:
                 self._drop_excess_read_ahead(stack)
@@ -444,7 +445,7 @@ def read_s3_key_page(
     base = paths.join(path, "")
     last_key = ""
     size = 0
-    if after is None and not prefix and directory.metadata is not None:
+    if after is None and not prefix and has_key_attributes(directory):
         rows.append((path, directory))
     for key, version in walk.entries(directory.inode, prefix, after or ""):
         if len(rows) >= limit or size >= limits.PAGE_BYTES_MAX:

@@ -187,3 +187,23 @@ def test_writing_a_directory_key_keeps_mode_and_owner(endpoint: Endpoint, s3: An
         Bucket=bucket, Key="d/", CopySource=f"{bucket}/d/", MetadataDirective="REPLACE", Metadata={"uid": "7"}
     )
     assert s3.head_object(Bucket=bucket, Key="d/")["Metadata"] == PRIVATE_DIRECTORY | {"uid": "7"}
+
+
+@pytest.mark.parametrize("version", [{}, {"VersionId": "null"}])
+def test_deleting_a_directory_key_keeps_mode_and_owner(endpoint: Endpoint, s3: Any, bucket: str, version: Any) -> None:
+    if version:
+        endpoint.fs.buckets.set(bucket, versioning="Enabled")
+    s3.put_object(Bucket=bucket, Key="d/f")
+    s3.put_object(Bucket=bucket, Key="d/", Metadata=PRIVATE_DIRECTORY | {"other": "1"})
+    s3.delete_object(Bucket=bucket, Key="d/", **version)
+    assert endpoint.fs.stat(f"/{bucket}/d").metadata == PRIVATE_DIRECTORY | {"s3:implicit": "true"}
+    for prefix in ("", "d/"):
+        assert [one["Key"] for one in s3.list_objects_v2(Bucket=bucket, Prefix=prefix)["Contents"]] == ["d/f"]
+        assert [one["Key"] for one in s3.list_object_versions(Bucket=bucket, Prefix=prefix)["Versions"]] == ["d/f"]
+    with pytest.raises(s3.exceptions.NoSuchKey):
+        s3.get_object(Bucket=bucket, Key="d/")
+
+    s3.put_object(Bucket=bucket, Key="d/")
+    assert s3.head_object(Bucket=bucket, Key="d/")["Metadata"] == PRIVATE_DIRECTORY
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "d/", **version}, {"Key": "d/f"}]})
+    assert "Contents" not in s3.list_objects_v2(Bucket=bucket)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.common.buckets import BucketConfiguration
+from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code, DeleteKeys, KeyDeletion
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -198,3 +199,11 @@ def test_bucket_that_got_a_version_since_it_was_examined_is_not_deleted(driver: 
     driver.do(c.Rename("/b", "/c"))
     driver.assert_rejected(c.Remove("/c", unchanged_since=examined), Code.NOT_EMPTY)
     assert driver.do(c.Remove("/c", unchanged_since=driver.machine.revision)).code is Code.OK
+
+
+@pytest.mark.parametrize("version", [8, 9])
+@pytest.mark.parametrize("command", [c.PutDirectoryKey("/b/d", {}), DeleteKeys([KeyDeletion("/b/d", True)])])
+def test_directory_keeps_its_mode_from_format_9_on(tmp_path: Path, version: int, command: c.Command) -> None:
+    with Driver(tmp_path / "state", partial(StateMachine, version=version)) as driver:
+        fill(driver, put("/b/d/k"), c.SetMetadata("/b/d", {"mode": "040700"}), command)
+        assert ("mode" in driver.stat("/b/d").metadata) == (version == 9)
