@@ -18,6 +18,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import DataTooNew
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
+from raftfs.fault_injection.simulation.checks.read_holds import ReadHoldChecker
 from raftfs.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
 from raftfs.fault_injection.simulation.checks.standby import StandbyChecker
 from raftfs.fault_injection.simulation.checks.versions import VersionChecker
@@ -30,6 +31,7 @@ from raftfs.server.state.rules import RULES
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 _HOUR_MS: Final = 3_600_000
 _CHECK_PERIOD_SCRIPTS: Final = 20
@@ -58,6 +60,7 @@ class StateSearch:
         self._checker = RetentionChecker(self.reader, lambda digest: self._source.chunks[digest])
         self._authors = AuthorshipChecker()
         self._versions = VersionChecker(self._checker)
+        self._holds = ReadHoldChecker(self._checker)
         self._standby = StandbyChecker()
         self._source: CommandSource = CommandSource(self._checker, self._rng, _HOUR_MS, lambda: self._now_ms)
 
@@ -75,6 +78,7 @@ class StateSearch:
                 if number % _CHECK_PERIOD_SCRIPTS == 0:
                     self._checker.check(self.reader)
                     self._versions.check(self.reader)
+                    self._holds.check(self.reader)
                 if number % _LISTING_PERIOD_SCRIPTS == 0:
                     self._checker.check_version_listing()
                     self._authors.check(self.reader)
@@ -120,6 +124,7 @@ class StateSearch:
         self._checker.observe(envelope, result, self._true_ms)
         self._authors.observe(self.reader, envelope, result)
         self._versions.observe(envelope, result)
+        self._holds.observe(command, result)
         self._standby.observe(self.reader, command)
         return result
 
@@ -171,6 +176,7 @@ class StateSearch:
         self._require_empty("locked_version")
         for snapshot in self.reader.run_query(load_snapshots):
             self._apply(c.SnapshotDelete(snapshot.name))
+        self._apply(c.SetReadHolds(released=sorted(self.reader.run_query(load_read_holds))))
         for entry in self.reader.list("/", limit=limits.PAGE_ENTRIES_MAX).entries:
             self._apply(c.Remove(entry.path, recursive=True))
         for stored in self.reader.run_query(list_history_policies_in, "/"):
@@ -180,7 +186,7 @@ class StateSearch:
         self._wait(limits.KEPT_LOCK_RECHECK_MS)  # a kept version that was locked when it was due is examined again
         while self.reader.is_prune_due(self._now_ms) and self._apply(c.Prune()).pruned:
             pass
-        self._require_empty("snapshot", "content", "content_appended", "content_share", "chunk")
+        self._require_empty("snapshot", "read_hold", "content", "content_appended", "content_share", "chunk")
         self._require_empty("kept_version", "kept_below", "keeping_job", "history_policy", "marker_id")
 
     def _require_empty(self, *tables: str) -> None:

@@ -23,7 +23,7 @@ from tests.system.simulation.state_search import StateSearch
 SCRIPTS = 600
 SEEDS_MAX = 20
 QUICK_SEED = 4
-READS = ("retained version read", "locked snapshot read", "kept version read")
+READS = ("retained version read", "locked snapshot read", "kept version read", "read beside a hold pruned")
 
 
 def test_every_command_has_a_generator() -> None:

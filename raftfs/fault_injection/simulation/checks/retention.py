@@ -382,6 +382,10 @@ class RetentionChecker:
             stat = replace(stat, metadata={}, content_type=None)
         return Version(stat, version.data)
 
+    def files_at(self, revision: int) -> dict[str, c.Stat]:
+        """Return the files of an earlier state, or none if the revision lies within a command."""
+        return self._trees.get(revision, {})
+
     def data_of(self, stat: c.Stat) -> bytes:
         """Return the bytes of a version that has been among the ``files``."""
         return self._versions[stat.revision].data

@@ -15,6 +15,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
+from raftfs.fault_injection.simulation.checks.read_holds import ReadHoldChecker
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.fault_injection.simulation.checks.standby import StandbyChecker
 from raftfs.fault_injection.simulation.checks.versions import VersionChecker
@@ -35,6 +36,7 @@ class RetentionReplica:
         self.checker = RetentionChecker(Reader(path), self._load_chunk)
         self._authors = AuthorshipChecker()
         self._versions = VersionChecker(self.checker)
+        self._holds = ReadHoldChecker(self.checker)
         self._standby = StandbyChecker()
 
     def adopt_state_hash(self, state_hash: bytes) -> None:
@@ -50,6 +52,7 @@ class RetentionReplica:
         self.checker.observe(envelope, result, now_s * 1000)
         self._authors.observe(self.checker.reader, envelope, result)
         self._versions.observe(envelope, result)
+        self._holds.observe(envelope.command, result)
         self._standby.observe(self.checker.reader, envelope.command)
 
     def check_current_nodes(self) -> None:
@@ -58,6 +61,7 @@ class RetentionReplica:
                 self.checker.check(node.service.reader)
                 self._authors.check(node.service.reader)
                 self._versions.check(node.service.reader)
+                self._holds.check(node.service.reader)
 
     async def check_reads(self, nodes: Sequence[SimNode]) -> None:
         """Read everything that is retained through each node's service, and so from its chunk store."""

@@ -23,7 +23,14 @@ def find_violations(db: sqlite3.Connection) -> dict[str, list[Any]]:
     """Return the offending rows of each invariant that does not hold."""
     if active_format(db) < Since.KEPT_VERSIONS:  # the queries name tables that older formats lack
         return {}
-    return {statement: rows for statement, query in INVARIANTS.items() if (rows := db.execute(query).fetchall())}
+    results = {statement: db.execute(_adapt_to_format(db, query)).fetchall() for statement, query in INVARIANTS.items()}
+    return {statement: rows for statement, rows in results.items() if rows}
+
+
+def _adapt_to_format(db: sqlite3.Connection, query: str) -> str:
+    if active_format(db) >= Since.HOLDS_OF_PATHS:
+        return query
+    return f"WITH read_hold AS (SELECT * FROM version WHERE 0) SELECT * FROM ({query})"
 
 
 def check_tables(reader: Reader) -> None:

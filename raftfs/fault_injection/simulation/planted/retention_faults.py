@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.server.state import StateMachine
-from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, TruncateContent
+from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, SetReadHolds, TruncateContent
 from raftfs.server.state.lifecycle.selection import Selection
 
 
@@ -96,6 +96,24 @@ def let_metadata_reconfigure_buckets(machine: StateMachine) -> None:
     machine._handlers[SetMetadata] = partial(machine._object_lock.set_metadata, machine._tree.set_metadata)
 
 
+def omit_reference_of_read_hold(machine: StateMachine) -> None:
+    _replace_contents_of_holds(machine, add_reference=lambda _content: None, release=lambda _content: None)
+
+
+def leak_content_of_read_hold(machine: StateMachine) -> None:
+    _replace_contents_of_holds(machine, release=lambda _content: None)
+
+
+def _replace_contents_of_holds(machine: StateMachine, **replacements: object) -> None:
+    recorder = machine._handlers[SetReadHolds].__self__  # type: ignore[attr-defined]
+    override(recorder, _contents=OverridingProxy(machine._tree.contents, **replacements))
+
+
+def ignore_added_read_holds(machine: StateMachine) -> None:
+    right = machine._handlers[SetReadHolds]
+    machine._handlers[SetReadHolds] = lambda command: right(replace(command, added=[]))
+
+
 RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "Forget ignores locks": forget_locked_versions,
     "any token is an administrator": let_any_token_bypass,
@@ -109,6 +127,9 @@ RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "pruning overtakes keeping jobs": prune_ahead_of_keeping_jobs,
     "a kept version does not reference its content": omit_reference_of_kept_version,
     "a policy expires imported versions despite their locks": expire_locked_imports,
+    "a read hold is not recorded": ignore_added_read_holds,
+    "a read hold does not reference its content": omit_reference_of_read_hold,
+    "a released read hold keeps its content": leak_content_of_read_hold,
     "version IDs repeat": repeat_version_ids,
     "metadata changes reconfigure buckets": let_metadata_reconfigure_buckets,
 }

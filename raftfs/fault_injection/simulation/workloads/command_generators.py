@@ -45,6 +45,7 @@ from raftfs.server.state.version_tables.locked_versions import (
     find_object_lock_configuration,
     load_object_lock_configurations,
 )
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 T = TypeVar("T")
 Script = Iterator[c.Command]
@@ -566,6 +567,16 @@ def _prune_expendable(s: CommandSource) -> Script:
     yield c.PruneExpendable([c.NominatedVersion(one.inode, one.revision, one.until, [one.path]) for one in old[:20]])
 
 
+def _set_read_holds(s: CommandSource) -> c.SetReadHolds:
+    """Some holds come too late, or name a revision that only another hold keeps."""
+    held = sorted(s.reader.run_query(load_read_holds))
+    newest = s.reader.revision()
+    earlier = s.pick(max(0, newest - s.rng.randrange(30)), *(one.revision for one in held[:2]))
+    wanted = [s.stat().path, s.file(), s.directory(), s.rarely("/") or s.directory()]
+    added = [c.ReadHold(path, s.pick(newest, newest, earlier)) for path in s.rng.sample(wanted, 2)]
+    return c.SetReadHolds(added, [one for one in held if not s.often()])
+
+
 def _set_lifecycle(s: CommandSource, path: str) -> c.SetLifecycle:
     rule = LifecycleRule(
         "r", expire_s=s.pick(None, 1), noncurrent_s=s.pick(None, 1, 1), expire_delete_markers=s.often()
@@ -792,6 +803,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.PauseLifecycle: lambda s: c.PauseLifecycle(s.pick("/", *_LOCKED), is_paused=not s.often()),
     c.Expire: _expire,
     c.PruneExpendable: _prune_expendable,
+    c.SetReadHolds: _set_read_holds,
     c.SkipCounters: lambda s: c.SkipCounters(s.pick(0, s.reader.revision())),
     c.ImportBinding: lambda s: c.ImportBinding(_set_binding(s), s.pick(None, 1), _lineage(s)),
     c.ImportHistoryPolicy: _import_history_policy,
@@ -835,6 +847,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
 }
 _WEIGHTS: Final[dict[type, int]] = {
     c.DeleteKeys: 5,
+    c.SetReadHolds: 6,
     **dict.fromkeys(get_args(c.Operation), 5),
     **dict.fromkeys((c.SetRetention, c.SetLegalHold, c.Expire, c.SetSettings, c.SnapshotCreate, c.TruncateContent), 4),
     **dict.fromkeys((c.CommitFile, c.Append, c.Forget, c.Prune, c.Transaction), 12),
