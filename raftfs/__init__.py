@@ -76,6 +76,7 @@ if TYPE_CHECKING:
     from raftfs.models import PlacementPlan as PlacementPlan
     from raftfs.models import PlacementReport as PlacementReport
     from raftfs.models import PrunedEntry as PrunedEntry
+    from raftfs.models import PrunedHistory as PrunedHistory
     from raftfs.models import Quota as Quota
     from raftfs.models import Removal as Removal
     from raftfs.models import RetentionMode as RetentionMode
@@ -141,7 +142,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
-        PrunedEntry WitnessReport
+        PrunedEntry PrunedHistory WitnessReport
     """,
     "raftfs.common.paths": "StorePath",
     "raftfs.embedded.node": "Node",

@@ -410,10 +410,21 @@ async def _add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosi
         else:
             findings.append(finding)
     findings += _find_growing_histories(usage)
-    for bucket in sorted({bucket for member in usage for bucket in member.histories_at_risk}):
-        what = f"space is running out, so the oldest history of the bucket {bucket} is being pruned, or soon will be"
-        findings.append(_HISTORY_AT_RISK.make_problem("cluster", what))
+    findings += _find_pruned_histories(usage)
     return replace(found, findings=tuple(findings), usage=tuple(usage))
+
+
+def _find_pruned_histories(usage: Sequence[MemberUsage]) -> list[HealthProblem]:
+    """Report each bucket once, with the latest that any member knows."""
+    texts = {
+        bucket: f"space is running out, so the oldest history of the bucket {bucket} is being pruned, or soon will be"
+        for member in usage
+        for bucket in member.histories_at_risk
+    }
+    pruned = [one for member in usage for one in member.pruned_histories]
+    for history in sorted(pruned, key=lambda one: one.until_ms):
+        texts[history.bucket] = history.notice
+    return [_HISTORY_AT_RISK.make_problem("cluster", texts[bucket]) for bucket in sorted(texts)]
 
 
 def _find_growing_histories(usage: Sequence[MemberUsage]) -> list[HealthProblem]:

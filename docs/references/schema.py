@@ -60,6 +60,7 @@ SECTIONS = {
         "clock_rewind": "The progress of correcting timestamps after the state's time was set back.",
     },
     "Deleting old data": {
+        "pruned_history": "The buckets whose history was pruned for space, and up to which time.",
         "pruning": "The oldest readable and the oldest complete revision, and the cursors of pruning.",
         "authorship_pruning": "The progress of deleting authors that nothing refers to.",
         "lifecycle": "The lifecycle rules of each directory, and the schedule of its passes.",

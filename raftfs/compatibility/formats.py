@@ -81,3 +81,4 @@ class Since:
     HOLDS_OF_PATHS: Final = 9  # a read hold keeps one file or directory, not the whole tree
     READ_WINDOW: Final = 9  # lifecycle rules and expendable history respect it too
     DIRECTORY_OWNERSHIP: Final = 9  # the commands for S3 keys preserve a directory's mode and owner
+    PRUNING_NOTICES: Final = 9  # a record of the buckets whose history was pruned for space

@@ -1123,12 +1123,25 @@ class Removal(_Response):
     is_hidden: bool = False
 
 
+class PrunedHistory(_Response):
+    """The expendable history of a ``bucket`` was pruned for space, most recently at ``pruned_ms``. Versions that were
+    replaced or deleted up to ``until_ms`` may be gone. ``notice`` says so in words.
+    """
+
+    bucket: str
+    until_ms: int
+    pruned_ms: int
+    notice: str
+
+
 class VersionList(_Response):
     """One page of the versions and deletions of a path, newest first. To get the next page, pass ``next`` as the
-    ``before`` parameter. When listing all files below a directory, also pass ``after``.
+    ``before`` parameter. When listing all files below a directory, also pass ``after``. A listing of the trash has
+    ``pruned_histories``.
     """
 
     versions: list[Version]
+    pruned_histories: list[PrunedHistory] = Field(default_factory=list)
     removals: list[Removal] = Field(default_factory=list)
     next: StoreRevision | None
     after: str | None = None

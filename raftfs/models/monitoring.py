@@ -10,7 +10,7 @@ from pydantic import Field
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import human_bytes
-from raftfs.models import _Request, _Response
+from raftfs.models import PrunedHistory, _Request, _Response
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 
@@ -77,6 +77,7 @@ class MemberUsage(_Response):
     - ``unknown``: why the member has not reported its usage; null if it has.
     - ``histories``: the buckets with the largest shares of the use ``history``, largest first.
     - ``histories_at_risk``: the buckets whose expendable history it prunes as the leader, or is about to.
+    - ``pruned_histories``: those that were pruned for space in the last day.
     - ``free_bytes``: the free space, including the reserve.
     - ``is_estimate``: true if the sizes come from a sample, as they do in a large store.
     - ``age_s``: the time since the measurement began.
@@ -88,6 +89,7 @@ class MemberUsage(_Response):
     uses: list[DiskUse] = Field(default_factory=list)
     histories: list[BucketHistory] = Field(default_factory=list)
     histories_at_risk: list[str] = Field(default_factory=list)
+    pruned_histories: list[PrunedHistory] = Field(default_factory=list)
     free_bytes: int | None = None
     is_estimate: bool = False
     age_s: int = 0

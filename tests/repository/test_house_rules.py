@@ -289,6 +289,7 @@ EXEMPT_CONSTANTS = {
     "tables/timelines": {"_ID_BYTES", "_ENDED_TERM"},  # the layout of its table
     "storage/wal_checksums": {"LOCAL_READ_FRAMES_MAX"},
     "bucket_history": {"EXPENDABLE_BATCH_VERSIONS_MAX", "EXPENDABLE_BATCH_NAMES_MAX", "PATH_BYTES_MAX"},
+    "version_tables/pruned_histories": {"USAGE_BUCKETS_MAX"},
     "keys/deletion": {"LIGHT_KEY_COMPONENTS_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip

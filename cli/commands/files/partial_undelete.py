@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.client.api.listing import iter_pages
+from raftfs.client.api.pruning_notices import add_pruning_notice, fetch_pruning_notices
 from raftfs.client.api.transfer import for_each
 from raftfs.common import paths
 from raftfs.common.revisions import StoreRevision
@@ -23,16 +25,26 @@ async def undelete_retained_entries(
 ) -> Entry:
     """Copy what the history has of the directory ``source`` to ``target``, which must not exist: replacing it would
     delete files whose old state is unknown. Raises Pruned if ``source`` itself is no longer known."""
-    async with aclosing(client.export_pages(source, revision=revision, limit=1, skip_pruned=True)) as pages:
-        first_page = await anext(pages)
+    explain = partial(add_pruning_notice, await fetch_pruning_notices(client, source), source)
+
+    def report_pruned(path: str) -> None:
+        omissions.add(path, Pruned(explain(f"{path}: its state at revision {revision} was pruned from the history")))
+
+    try:
+        async with aclosing(client.export_pages(source, revision=revision, limit=1, skip_pruned=True)) as pages:
+            first_page = await anext(pages)
+    except Pruned as error:
+        error.detail = explain(error.detail)
+        raise
     top = first_page.entries[0]
     if await client.exists(target):
-        raise Pruned(
+        detail = (
             f"some files of {source} at revision {revision} were pruned from the history, so {target} is not replaced: "
             "roll the other files back with `raftfs snapshot restore`, or undelete them to a new path"
         )
+        raise Pruned(explain(detail))
     if any(pruned.path == source for pruned in first_page.pruned):
-        omissions.add_pruned(source, revision)
+        report_pruned(source)
 
     async def create_directory(path: str, metadata: dict[str, str]) -> None:
         await client.mkdir(path, parents=True)
@@ -51,8 +63,8 @@ async def undelete_retained_entries(
     above_pruned = set[str]()
     async for page in iter_pages(client, source, recursive=True, revision=revision, skip_pruned=True):
         for pruned in page.pruned:
-            omissions.add_pruned(pruned.path, revision)
             above_pruned.update(paths.ancestors(pruned.path))
+            report_pruned(pruned.path)
         for entry in page.entries:
             if entry.type == "directory":
                 await create_directory(destination(entry.path), entry.metadata)

@@ -10,8 +10,8 @@ If the old state of a file was pruned from the history, that file is reported an
 from __future__ import annotations
 
 import secrets
-from collections.abc import Collection, Iterator
-from contextlib import aclosing, contextmanager, suppress
+from collections.abc import AsyncIterator, Collection, Iterator
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 from raftfs import errors, limits
 from raftfs.client.api.admin.cluster import Cluster
 from raftfs.client.api.history import History
+from raftfs.client.api.pruning_notices import add_pruning_notice, fetch_pruning_notices
 from raftfs.client.api.snapshots import SnapshotCatalog
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
@@ -92,7 +93,7 @@ class _Plan:
 
 
 async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry_run: bool) -> RestoreSummary:
-    with _advice_if_pruned():
+    async with _advice_if_pruned(client, path):
         top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
@@ -105,7 +106,7 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
     before = await client.revision() if undo is None else undo.revision
     plan = _Plan(revision)
     try:
-        with _advice_if_pruned():
+        async with _advice_if_pruned(client, path):
             plan = await _compare(client, path, revision, before)
     finally:
         if undo is not None and not (plan.restored or plan.removals):
@@ -129,11 +130,12 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
     return RestoreSummary(revision, restored, removed, failed, before, None if undo is None else undo.name)
 
 
-@contextmanager
-def _advice_if_pruned() -> Iterator[None]:
+@asynccontextmanager
+async def _advice_if_pruned(client: StoreCalls, path: str) -> AsyncIterator[None]:
     try:
         yield
     except errors.Pruned as error:
+        error.detail = add_pruning_notice(await fetch_pruning_notices(client, path), path, error.detail)
         error.detail += (
             ". Nothing was changed: restore from a later time, a snapshot or a backup, or undelete single files"
         )
@@ -182,6 +184,8 @@ async def _compare(
         suspects |= _find_renamed_pruned_files(differences, pruned_files, revision)
         moved = {path: why for path, why in suspects.items() if set(paths.ancestors(path)).isdisjoint(undeleted)}
         differences = _leave_out_unknown_states(plan, differences, pruned, moved)
+        notices = await fetch_pruning_notices(client, path)
+        plan.left_out = {one: add_pruning_notice(notices, one, reason) for one, reason in plan.left_out.items()}
     for _, wanted, current in differences:
         if current is not None and (wanted is None or wanted.type != current.type):
             plan.add_removal(current)

@@ -266,6 +266,10 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             content INTEGER NOT NULL, content_type TEXT, metadata BLOB)""",
         "CREATE UNIQUE INDEX read_hold_by_path ON read_hold (path, revision)",
         "CREATE INDEX read_hold_by_content ON read_hold (content, size)",
+        # See ``version_tables.pruned_histories``.
+        """CREATE TABLE pruned_history (
+            id INTEGER PRIMARY KEY, bucket TEXT NOT NULL UNIQUE, until_ms INTEGER NOT NULL,
+            pruned_ms INTEGER NOT NULL)""",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -59,9 +59,7 @@ from raftfs.server.state.locking.leases import Leases, find_lease
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables import namespace
-from raftfs.server.state.version_tables.read_holds import (
-    READ_HOLD_PREFIX,
-)
+from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX
 
 _LIVE_KEYS_SQL: Final = {
     "lease": "SELECT token AS key FROM lease WHERE expires_at_ms > :now",

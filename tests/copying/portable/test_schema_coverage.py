@@ -75,7 +75,7 @@ TRANSIENT = {
         "cluster_identity jump membership meta placement sqlite_sequence timeline"
     ),
     "the history of changes, which is addressed by revisions of one cluster": "event minute rule_purge version_change",
-    "what was deleted permanently, and is absent from the export": "erasure erasure_queue forgotten",
+    "what was deleted permanently, and is absent from the export": "erasure erasure_queue forgotten pruned_history",
     "the progress of background work": (
         "authorship_pruning clock_rewind directory_gone keeping_job lifecycle_hour lifecycle_step pruning"
     ),

@@ -30,6 +30,7 @@ from tests.server.dashboard.helpers import (
 )
 from tests.server.dashboard.layout_checks import OVERFLOWING, TOO_SMALL_TARGETS
 from tests.support.clusters import run_cluster, wait_until
+from tests.support.expendable_history import prune_expendable_history
 from tests.support.http_requests import send
 
 DAY_S = 86_400
@@ -381,3 +382,18 @@ def test_bucket_pages_fit_a_phone_and_are_accessible(browser: Browser, cluster: 
                 assert browser.focused_label() == label
     finally:
         browser.emulate()
+
+
+@pytest.mark.deep
+async def test_trash_says_that_a_history_was_pruned_for_space(browser: Browser, tmp_path: Path) -> None:
+    def read_trash(url: str) -> None:
+        browser.open(f"{url}/#deleted/metrics")
+        browser.find(".pruned-notices", "The history of the bucket metrics was pruned for space, up to ")
+        browser.open("about:blank")
+
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as fs:
+        await fs.buckets.create("metrics")
+        await fs.write("/metrics/block", b"data")
+        await fs.remove("/metrics/block")
+        await prune_expendable_history(cluster)
+        await asyncio.to_thread(read_trash, cluster.urls[0])

@@ -69,6 +69,7 @@ FORMAT_1 = Rules(
     event_age_ms_max=604_800_000,
     events_pruned_max=1024,
     timelines_max=0,
+    pruned_histories_max=0,
     author_characters_max=0,
     undo_replication_lag_ms_max=0,
     authorship_pass_runs_min=0,

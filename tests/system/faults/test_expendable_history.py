@@ -89,7 +89,7 @@ def test_compactor_keeps_writing_and_costs_no_other_history_across_a_failover(tm
         fs.remove("/documents/report")
 
         revisions = compact(fs, s3, range(1, 45), pause_s=0.3)
-        assert any("metrics is being pruned" in one["what"] for one in history_findings(cluster))
+        assert any("metrics was pruned for space" in one["what"] for one in history_findings(cluster))
         cluster.kill(cluster.leader())
         retry_while_full(partial(fs.mkdir, "/after-the-failover"))
         revisions |= compact(fs, s3, range(45, 75), pause_s=0.3)
@@ -125,6 +125,25 @@ def test_doctor_names_a_bucket_with_retained_history_and_its_advice_frees_the_ol
         assert readable[1]
         assert not readable[-1]
         s3.put_object(Bucket="metrics", Key="new", Body=b"accepted")
+
+        cluster.stop("n1")
+        cluster.start("n1")
+        assert_pruning_is_explained(cluster, fs, revisions["/metrics/0/block"])
+
+
+def assert_pruning_is_explained(cluster, fs, revision):
+    notice = "the history of the bucket metrics was pruned for space, up to 20"
+    with pytest.raises(Pruned, match=notice):
+        fs.trash.restore("/metrics/0/block", parents=True)
+    assert [one.bucket for one in fs.trash.list("/").pruned_histories] == ["metrics"]
+    for command in (
+        "doctor",
+        f"trash restore /metrics/0/block --revision {revision}",
+        f"trash restore /metrics/0 --revision {revision}",
+        f"snapshot restore /metrics --revision {revision} --dry-run",
+    ):
+        done = run_raftfs(cluster, *command.split())
+        assert notice in " ".join((done.stdout + done.stderr).split()), command
 
 
 @pytest.mark.deep

@@ -51,9 +51,8 @@ from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.rules import min_format_for_settings
-from raftfs.server.state.version_tables.read_holds import (
-    READ_HOLD_PREFIX,
-)
+from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
+from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX
 
 
 class HistoryRoutes(RouteGroup):
@@ -126,9 +125,12 @@ class HistoryRoutes(RouteGroup):
             return page.entries, page.removals, page.before, page.after
 
         locks, authors = list[ObjectLock | None](), VisibleAuthors()
+        notices: dict[str, object] = {}
 
         def read_with_details(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = read_page(reader)
+            if removed and (pruned := reader.run_query(load_pruned_histories, path)):
+                notices["pruned_histories"] = [one._asdict() for one in pruned]
             with suppress(MalformedSetting):  # the history stays readable, with the IDs that are stored
                 reader.add_version_ids(page[0], page[1])
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
@@ -147,7 +149,7 @@ class HistoryRoutes(RouteGroup):
             removals = [_removal_json(one, authors) for one in ends]
             rest = {"next": next_before, "revision": info.revision, "after": after_key}
             versions = [_version_json(one, lock, authors) for one, lock in zip(found, locks, strict=True)]
-            return json_read_response({"versions": versions, **rest, "removals": removals}, info)
+            return json_read_response({"versions": versions, **rest, "removals": removals, **notices}, info)
 
         return await to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
 

@@ -18,7 +18,9 @@ from typing import Final, NamedTuple
 from pydantic import ValidationError
 
 from raftfs import limits
-from raftfs.errors import RaftfsError
+from raftfs.common import paths
+from raftfs.errors import CorruptData, RaftfsError
+from raftfs.models import PrunedHistory
 from raftfs.models.monitoring import BucketHistory, DiskUse, MemberUsage
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.reader import FOLDERS
@@ -29,6 +31,7 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
 from raftfs.server.state.space_usage import HistoryBytes, Holder, count_dead_pack_bytes, measure_held_bytes
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 
 _UNCACHED_CPU_S_MAX: Final = 0.25  # a cheaper measurement of the disk usage is repeated for every request
 _REST_TIMES: Final = 100  # a costlier one is reused for this many times its duration
@@ -116,7 +119,14 @@ class DiskUsageMeter:
 
     async def _report(self, wait_s: float) -> MemberUsage:
         report = await self._report_measurement(wait_s)
-        return report.model_copy(update={"histories_at_risk": self._list_buckets_at_risk()[: limits.USAGE_BUCKETS_MAX]})
+        report.histories_at_risk = self._list_buckets_at_risk()[: limits.USAGE_BUCKETS_MAX]
+        try:
+            pruned = self._context.reader.run_query(load_pruned_histories, paths.ROOT)
+        except CorruptData as error:  # the other members' reports are still of use
+            return MemberUsage(id=report.id, unknown=f"the measurement failed: {error}")
+        start_ms = self._context.consensus.clocks.time_ms() - limits.EXPENDABLE_NOTICE_S * 1000
+        report.pruned_histories = [PrunedHistory(**one._asdict()) for one in pruned if one.pruned_ms > start_ms]
+        return report
 
     async def _report_measurement(self, wait_s: float) -> MemberUsage:
         me = self._cluster.node_id

@@ -62,9 +62,7 @@ from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersi
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
-from raftfs.server.state.version_tables.read_holds import (
-    supports_holds_of_paths,
-)
+from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
 T = TypeVar("T")

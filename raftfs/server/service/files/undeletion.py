@@ -22,6 +22,7 @@ from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
+from raftfs.server.state.version_tables.pruned_histories import add_pruning_notice
 
 _TRANSACTION_BYTES_MAX: Final = limits.COMMAND_BYTES_MAX // 2  # leaves room for the envelope
 
@@ -118,7 +119,7 @@ def _require_files_retained(db: sqlite3.Connection, deletion: GradualDeletion, f
     if lost < len(files):
         command = shlex.join(["raftfs", "trash", "restore", path, "--revision", str(deletion.before)])
         reason = f"the history no longer has {lost} of its {len(files)} files; restore the others with `{command}`"
-    raise errors.Pruned(f"{path} cannot be restored: {reason}", outcome="not_applied")
+    raise errors.Pruned(f"{path} cannot be restored: {add_pruning_notice(db, path, reason)}", outcome="not_applied")
 
 
 def _has_settings(db: sqlite3.Connection, deletion: GradualDeletion) -> bool:

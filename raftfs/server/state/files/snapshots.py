@@ -29,10 +29,7 @@ from raftfs.server.state.tables.revision_spans import effective_read_revision
 from raftfs.server.state.tables.settings import load_settings
 from raftfs.server.state.tables.steady_time import is_tick_due, load_steady_ms
 from raftfs.server.state.version_tables.pruning_cursors import rescan_after
-from raftfs.server.state.version_tables.read_holds import (
-    READ_HOLD_PREFIX,
-    supports_holds_of_paths,
-)
+from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX, supports_holds_of_paths
 
 SHOWN_SNAPSHOT: Final = "/shown"
 """The reserved name of the snapshot that readers see while later changes are hidden (see ``standby``)."""

@@ -26,6 +26,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import GONE_INCOMPLETE
 from raftfs.server.state.tables.revision_spans import last_revision_of_command
 from raftfs.server.state.version_tables.history_policies import select_history_policies
+from raftfs.server.state.version_tables.pruned_histories import record_pruned_history
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
 
 _VERSION_SQL: Final = f"""
@@ -37,6 +38,7 @@ class ExpendableVersion(NamedTuple):
     """``deleted_names``: the names from the deleted file or directory down to the file; empty if the version is in
     ``version_past``."""
 
+    bucket: str
     content: int
     size: int
     ended_ms: int
@@ -75,14 +77,14 @@ def _verify_nomination(db: sqlite3.Connection, nominated: NominatedVersion) -> E
     if names is None:
         return None
     if rev_to == nominated.until:
-        return ExpendableVersion(content, size, ended_ms, [])
+        return ExpendableVersion(names[0].name, content, size, ended_ms, [])
     if rev_to != INTEGER_MAX:
         return None
     # The row is live. Unless the name that ended is still marked ``gone``, the file was moved or restored.
     ended = [depth for depth, name in enumerate(names) if name.rev_to == nominated.until]
     if len(ended) != 1 or not names[ended[0]].gone:
         return None
-    return ExpendableVersion(content, size, names[ended[0]].ended_ms, names[ended[0] :])
+    return ExpendableVersion(names[0].name, content, size, names[ended[0]].ended_ms, names[ended[0] :])
 
 
 def _trace_paths(db: sqlite3.Connection, nominated: NominatedVersion) -> list[NameRow] | None:
@@ -161,6 +163,7 @@ class ExpendablePruner:
             key = (nominated.inode, nominated.revision)
             self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", key)
         self._tree.contents.release(found.content)
+        record_pruned_history(self._db, self._meta, found.bucket, found.ended_ms)
         self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (nominated.until,))
 
     def _detach_deleted_file(self, found: ExpendableVersion) -> None:

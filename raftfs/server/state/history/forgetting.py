@@ -48,9 +48,7 @@ from raftfs.server.state.version_tables.forgotten import add_forgotten_version, 
 from raftfs.server.state.version_tables.kept_versions import find_import_address, iter_kept_rows
 from raftfs.server.state.version_tables.locked_versions import origin_of
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
-from raftfs.server.state.version_tables.read_holds import (
-    is_version_held,
-)
+from raftfs.server.state.version_tables.read_holds import is_version_held
 
 _IS_REQUESTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
 

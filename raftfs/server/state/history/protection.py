@@ -20,11 +20,7 @@ from raftfs.server.state.queries.row_paths import PathGuesser, had_path_througho
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables.settings import load_settings
-from raftfs.server.state.version_tables.read_holds import (
-    READ_HOLD_PREFIX,
-    held_directory,
-    supports_holds_of_paths,
-)
+from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX, held_directory, supports_holds_of_paths
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
 
 

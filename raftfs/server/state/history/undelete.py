@@ -28,6 +28,7 @@ from raftfs.server.state.tables.namespace import GONE_INCOMPLETE, PRUNED_INODE, 
 from raftfs.server.state.tables.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
 from raftfs.server.state.version_tables.kept_versions import find_imported_version_at
+from raftfs.server.state.version_tables.pruned_histories import add_pruning_notice
 from raftfs.server.state.version_tables.retained_versions import find_last_retained_version, find_retained_version_at
 
 
@@ -52,7 +53,8 @@ class Undeleter:
                 return self._restore(command, target)
             except Pruned as error:
                 if (retained := self._find_retained_version(command)) is None:
-                    raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+                    detail = add_pruning_notice(self._db, command.path, error.detail)
+                    raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {detail}") from None
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, retained, target, resolved.present, replace=command.replace)
         restored = self._copier.copy_entry_within_quota(

@@ -9,16 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from raftfs.common import paths
-from raftfs.server.state.commands import (
-    AppliedOperation,
-    Author,
-    Code,
-    Command,
-    Expire,
-    Remove,
-    Result,
-    Stat,
-)
+from raftfs.server.state.commands import AppliedOperation, Author, Code, Command, Expire, Remove, Result, Stat
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree

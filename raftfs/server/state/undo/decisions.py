@@ -32,6 +32,7 @@ from raftfs.server.state.undo.changes import Selection, author_id, load_event
 from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
+from raftfs.server.state.version_tables.pruned_histories import add_pruning_notice
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
@@ -112,7 +113,8 @@ class UndoDecider:
         if not self._is_own_change(before, after):  # a replicator's transaction with several authors
             return self._conflict(path, after.since) if self._is_own(before.until) else None
         if before.is_pruned or self._is_purged(path, before):
-            return UndoStep(path, "lost", "its earlier version was purged, or pruned from the history")
+            detail = "its earlier version was purged, or pruned from the history"
+            return UndoStep(path, "lost", add_pruning_notice(self._db, path, detail))
         states, ended = self._follow_streak(path, after)
         if ended is not None:
             # Restoring a directory as a whole brings back the author's own versions, too.

@@ -18,9 +18,7 @@ from raftfs.server.state.version_tables.locked_versions import (
     next_locked_path,
     supports_object_lock,
 )
-from raftfs.server.state.version_tables.read_holds import (
-    supports_holds_of_paths,
-)
+from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 
 
 def retaining_tables(db: sqlite3.Connection) -> list[str]:

@@ -18,6 +18,7 @@ from raftfs.models.replication import Marker, MarkerChange
 from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from tests.copying.replication.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.server.api.files.undo_site import Site, results, site, write_all
+from tests.support.expendable_history import prune_expendable_history
 from tests.system.security.token_requests import ROOT, send
 
 __all__ = ["site"]  # a fixture
@@ -287,6 +288,18 @@ def pass_time(cluster: InProcessCluster, duration_ms: int) -> None:
     time_ms = cluster.nodes["n1"].service.reader.clock_ms() + duration_ms
     while cluster.log.append("n1", encode(Envelope(Prune(), time_ms))).pruned:
         pass
+
+
+@pytest.mark.parametrize("removed", ["/logs/d/f", "/logs/d", "/logs"])
+async def test_version_that_was_pruned_for_space_is_reported_as_such(site: Site, removed: str) -> None:
+    cluster, admin, thief, _ = site
+    await admin.buckets.create("logs")
+    since = await write_all(admin, "/logs/d/f")
+    await thief.remove(removed, recursive=True)
+    await prune_expendable_history(cluster)
+    done = await admin.history.undo("thief", since=since)
+    (lost,) = [one for one in done.changes if one.result == "lost"]
+    assert "the history of the bucket logs was pruned for space, up to " in lost.detail
 
 
 async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> None:

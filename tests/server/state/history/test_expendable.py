@@ -16,6 +16,7 @@ from raftfs.server.state.formats import min_format_to_propose
 from raftfs.server.state.object_lock_records import DefaultRetention
 from raftfs.server.state.space_usage import measure_expendable_histories, measure_held_bytes
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 from tests.server.state.driver import CheckedDriver, Driver, open_test_machine
 from tests.support.seeds import choose_seed
 
@@ -116,6 +117,23 @@ def test_size_of_a_history_is_what_pruning_frees(store):
     ((bucket, (found,)),) = measure_expendable_histories(store.reader).items()
 
     assert (bucket, found.version.paths, found.size) == ("b", ["/b/last"], 100)
+
+
+def test_notice_names_the_end_of_the_last_pruned_version_until_that_would_have_expired(store):
+    notices = partial(store.reader.run_query, load_pruned_histories)
+    must(store, *map(write, ["/b/1", "/b/2", "/b/3"]), *map(c.Remove, ["/b/1", "/b/2", "/b/3"]))
+    first, second, _ = find_oldest_candidates(store.reader, None, 3)
+    must(store, c.PruneExpendable([]))
+    assert not notices("/")
+
+    must(store, c.PruneExpendable([second.version]), c.PruneExpendable([first.version]))
+
+    assert [(one.bucket, one.until_ms) for one in notices("/")] == [("b", second.ended_ms)]
+    assert notices("/b/d/f") == notices("/")
+    assert not notices("/kept")
+    assert "the bucket b was pruned for space, up to " in store.do(c.Undelete("/b/1")).detail
+    must(store, c.SetSettings({"history_age_s": 0}))
+    assert not notices("/")
 
 
 def test_locked_version_stays(store):

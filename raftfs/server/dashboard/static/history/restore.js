@@ -15,14 +15,20 @@ const undelete = params => request("POST", "v1/undelete", {json: params});
 
 /** Restore an entry and any missing parents. Return the entry, or null if the path is taken. */
 async function undeleteIfAbsent(params) {
+  let rejection; // it says whether the history was pruned for space
   try {
     return await (await undelete({...params, parents: true})).json();
   } catch (error) {
     if (error.code === "already_exists") return null;
     if (error.code !== "pruned" || params.revision === undefined) throw error;
+    rejection = error;
   }
   const {from, to = from, revision} = params, missing = [];
-  if (!await undeleteRetained(from, to, revision, missing)) return null;
+  try {
+    if (!await undeleteRetained(from, to, revision, missing)) return null;
+  } catch (error) {
+    throw error.code === "pruned" ? rejection : error;
+  }
   if (missing.length) notify(`Not restored, because the history no longer has that version: ${missing.join(", ")}`, {bad: true});
   return statEntry(to);
 }

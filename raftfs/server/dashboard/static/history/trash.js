@@ -30,6 +30,7 @@ const title = make("h2", {id: "deleted-title", class: "place"});
 const selectAllBox = make("input", {type: "checkbox", "aria-label": "Select all", onchange: () => selectAll(selectAllBox.checked)});
 const restoreButton = make("button", {class: "main", onclick: () => restore(selectedEntries())});
 const list = make("ul", {class: "versions deleted"});
+const prunedNotices = make("div", {class: "pruned-notices warn", role: "status"});
 const moreButton = make("button", {onclick: () => tryOrNotify("Could not load more items", () => load(cursor))}, "Show more");
 const emptyMessage = emptyState("delete", "Trash is empty", "Items deleted from this folder or its subfolders appear here, and you can restore them.");
 
@@ -70,6 +71,9 @@ function makeRow(entry) {
       isWritable ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore([entry])}, "Restore") : null))};
 }
 
+const makePrunedNotice = ({bucket, until_ms}) => make("p", {}, "The history of the bucket ", nameElement(bucket),
+  ` was pruned for space, up to ${formatFullTime(until_ms)}. Items deleted until then may be gone.`);
+
 /** Show these entries. Rows that remain keep their selection and focus. */
 function showEntries(entries) {
   rows = new Map(entries.map(entry => {
@@ -91,6 +95,7 @@ async function load(before = null) {
   for (let from = before; ;) {
     const page = await getJson(`v1/history${encodePath(path)}?removed&recursive&limit=${limit}${from === null ? "" : `&before=${from}`}`);
     if (current !== generation) return;
+    prunedNotices.replaceChildren(...(page.pruned_histories ?? []).map(makePrunedNotice));
     found.push(...page.versions);
     from = cursor = page.next;
     if (found.length || cursor === null) break;
@@ -103,7 +108,7 @@ async function reload() {
 }
 
 export const trashView = make("section", {class: "view"}, make("section", {class: "panel", "aria-labelledby": "deleted-title"},
-  make("header", {}, selectAllBox, title, make("span", {class: "space"}), restoreButton), list, emptyMessage, make("footer", {}, moreButton)));
+  make("header", {}, selectAllBox, title, make("span", {class: "space"}), restoreButton), prunedNotices, list, emptyMessage, make("footer", {}, moreButton)));
 
 /** Open the trash of a directory. `rest` is its path without the leading slash. */
 export function openTrash(rest) {
@@ -111,6 +116,7 @@ export function openTrash(rest) {
   title.replaceChildren(...pathLinks(path, trashUrl));
   rows.clear();
   list.replaceChildren();
+  prunedNotices.replaceChildren();
   emptyMessage.hidden = moreButton.hidden = true;
   showSelection();
   watchBelow(path);
