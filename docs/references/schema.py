@@ -53,6 +53,7 @@ SECTIONS = {
         "jump": "The first and last revision of each command that used several.",
         "event": "The changes of each recent command, for watches, replication and undo.",
         "version_change": "The paths whose versions have changed without an event.",
+        "name_end": "When each path was unlinked, so that searches of its history skip former directories.",
         "removal": "The path that each revision deleted, for listing the trash across directories.",
         "minute": "The revision at the start of each minute in which the tree changed.",
         "timeline": "The first revision and the ID of each timeline.",

@@ -82,3 +82,4 @@ class Since:
     READ_WINDOW: Final = 9  # lifecycle rules and expendable history respect it too
     DIRECTORY_OWNERSHIP: Final = 9  # the commands for S3 keys preserve a directory's mode and owner
     PRUNING_NOTICES: Final = 9  # a record of the buckets whose history was pruned for space
+    NAME_ENDS: Final = 9  # searches of a path's history skip, and no longer count, what cannot affect them

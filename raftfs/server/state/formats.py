@@ -270,6 +270,12 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         """CREATE TABLE pruned_history (
             id INTEGER PRIMARY KEY, bucket TEXT NOT NULL UNIQUE, until_ms INTEGER NOT NULL,
             pruned_ms INTEGER NOT NULL)""",
+        # See ``tables.name_ends``. directory is the digest of the parent's path.
+        """CREATE TABLE name_end (
+            directory BLOB NOT NULL, name TEXT NOT NULL, kind INTEGER NOT NULL, revision INTEGER NOT NULL,
+            PRIMARY KEY (directory, name, kind, revision)) WITHOUT ROWID""",
+        "CREATE INDEX name_end_by_revision ON name_end (revision)",
+        "ALTER TABLE pruning ADD COLUMN name_ends_after INTEGER NOT NULL DEFAULT 0",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -70,7 +70,7 @@ TRANSIENT = {
         "chunk content content_appended content_chunk content_freed content_share content_truncated pack patch patched "
         "series"
     ),
-    "totals and indexes, which a copy derives from what it is given": "below kept_below removal",
+    "totals and indexes, which a copy derives from what it is given": "below kept_below name_end removal",
     "the members and the log of one cluster; the counters are exported only to be skipped": (
         "cluster_identity jump membership meta placement sqlite_sequence timeline"
     ),

@@ -56,6 +56,7 @@ FORMAT_1 = Rules(
     snapshot_lock_s_max=0,
     prune_rows_max=500,
     undelete_rows_max=10_000,
+    former_files_searched_max=0,
     searched_rows_max=0,
     key_step_cost_rows=0,
     key_components_max=0,

@@ -81,7 +81,7 @@ def _is_of_former_bucket(db: sqlite3.Connection, source: CopySource) -> bool:
     meta = load_meta(db)
     try:
         former = FormerBucketEntries(db, source.path, load_versioning(db, source.path))
-        found = find_versions(db, meta.revision, source.path, [source.version_id], meta.rules.undelete_rows_max)
+        found = find_versions(db, meta.revision, source.path, [source.version_id], meta.rules)
     except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
         return False
     return any(one.entry in former for one in found.values())
@@ -93,11 +93,11 @@ def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
     versioning = load_versioning(db, path)
     history = PathHistory(db, meta.revision)
     former = FormerBucketEntries(db, path, versioning)
-    older = history.iter_versions_and_deletions(path, former.last_revision + 1)
+    older = history.iter_for_read(path, former.last_revision + 1)
     newest = next((one for one in older if is_file_or_delete_marker(one) and one in former), None)
     if newest is None:
         return _Confinement(command.version_ids)
-    found = find_versions(db, meta.revision, path, command.version_ids, meta.rules.undelete_rows_max)
+    found = find_versions(db, meta.revision, path, command.version_ids, meta.rules)
     own_ids = [version_id for version_id, one in found.items() if one.entry not in former]
     if not own_ids or not isinstance(newest, VersionSpan):
         return _Confinement(own_ids)
@@ -112,5 +112,5 @@ def _find_confinement(db: sqlite3.Connection, command: Forget) -> _Confinement:
 
 def _has_direct_successor(history: PathHistory, path: str, end: int) -> bool:
     """Return True if another version arrived at the revision ``end``, as when a bucket is restored in place."""
-    entry = next(filter(is_file_or_delete_marker, history.iter_versions_and_deletions(path, end + 1)), None)
+    entry = next(filter(is_file_or_delete_marker, history.iter_for_read(path, end + 1)), None)
     return isinstance(entry, VersionSpan) and entry.since == end

@@ -44,6 +44,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.contents import ContentRefCounts
 from raftfs.server.state.tables.directory_times import DirectoryTimes, names_changed_ms
+from raftfs.server.state.tables.name_ends import Unlinked, name_end_row, record_name_end
 from raftfs.server.state.tables.namespace import VersionRecord, VersionRow
 from raftfs.server.state.version_tables.history_policies import HistoryPolicies
 
@@ -55,6 +56,7 @@ class ResolvedPath(NamedTuple):
     ancestor. ``missing``: the names of the ancestors that do not exist. ``name``: the last component. ``present``: the
     file or directory at the path, if any."""
 
+    path: str
     chain: tuple[int, ...]
     missing: list[str]
     name: str
@@ -345,6 +347,8 @@ class FileTree:
         self.record_name_change(chain[-1])
         if meta.format >= Since.REMOVALS:
             self._rows.add("removal", (revision, command.path))
+        if meta.format >= Since.NAME_ENDS:
+            self._rows.add("name_end", name_end_row(command.path, Unlinked.FILE, revision))
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 
     def set_metadata(self, command: SetMetadata) -> Result:
@@ -420,7 +424,7 @@ class FileTree:
         if not missing:
             inode = namespace.lookup_inode(self.db, chain[-1], name)
             present = None if inode is None else namespace.current_version(self.db, inode)
-        return ResolvedPath(chain, missing, name, present)
+        return ResolvedPath(path, chain, missing, name, present)
 
     def parent_chain(self, path: str) -> tuple[int, ...]:
         """Return the inodes from the root to the parent of a path, which must exist."""
@@ -550,6 +554,8 @@ class FileTree:
         assert resolved.present is not None
         self.quotas.add_usage_to_directories(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
         namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
+        if self.meta.format >= Since.NAME_ENDS:
+            record_name_end(self.db, resolved.path, resolved.present, revision)
         self.record_name_change(resolved.chain[-1])
         if resolved.present.is_directory:
             self.clear_directory_cache()

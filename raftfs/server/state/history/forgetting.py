@@ -38,14 +38,18 @@ from raftfs.server.state.queries.path_history import (
 )
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
-from raftfs.server.state.queries.version_lookup import are_all_versions_kept
+from raftfs.server.state.queries.version_lookup import are_all_versions_kept, is_searched_by_kept_rows
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VERSION_COLUMNS, VersionRow
-from raftfs.server.state.tables.revision_spans import first_revision_of_command, last_revision_before_command
+from raftfs.server.state.tables.revision_spans import (
+    first_revision_of_command,
+    last_revision_before_command,
+    last_revision_of_command,
+)
 from raftfs.server.state.version_tables.forgotten import add_forgotten_version, find_forgotten_entry
-from raftfs.server.state.version_tables.kept_versions import find_import_address, iter_kept_rows
+from raftfs.server.state.version_tables.kept_versions import find_import_address, find_kept_revision, iter_kept_rows
 from raftfs.server.state.version_tables.locked_versions import origin_of
 from raftfs.server.state.version_tables.pruning_cursors import restart_revision
 from raftfs.server.state.version_tables.read_holds import is_version_held
@@ -93,7 +97,8 @@ class VersionForgetter:
         if command.if_absent and resolved is not None and resolved.present is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} exists")
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
-        bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
+        seek = self._find_search_start(path, requested)
+        bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX), seek)
         past = PathHistory(self._db, self._meta.revision)
         forgotten = {each: found for each in requested if (found := find_forgotten_entry(self._db, path, each))}
         # Determined first, because restoring a version changes the bindings that imply these deletions.
@@ -141,11 +146,24 @@ class VersionForgetter:
         except Rejected:
             return None
 
-    def _name_bindings_since(self, path: str, oldest: int) -> tuple[list[NameBinding], bool]:
-        """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``, and
+    def _find_search_start(self, path: str, requested: frozenset[int]) -> int:
+        """Return a revision from which on no new binding of the path has a requested entry."""
+        if not is_searched_by_kept_rows(self._db, path, self._meta.rules, self._tree.revision_before_command):
+            return INTEGER_MAX
+        last = 0
+        for revision in requested:
+            row = find_kept_revision(self._db, path, revision)
+            if row is None:  # it is current, or has outdated metadata
+                return INTEGER_MAX
+            last = max(last, revision, row.until)
+        # Whether a binding ended in a deletion depends on the rest of that command.
+        return last_revision_of_command(self._db, last) + 1
+
+    def _name_bindings_since(self, path: str, oldest: int, seek: int) -> tuple[list[NameBinding], bool]:
+        """Return the path's bindings before ``seek``, newest first, except those that ended before ``oldest``, and
         whether these are all. Only under a history policy, whose versions have rows of their own, may they not be."""
         found: list[NameBinding] = []
-        for scanned, binding in enumerate(name_bindings(self._db, path)):
+        for scanned, binding in enumerate(name_bindings(self._db, path, seek)):
             if scanned >= self._meta.rules.undelete_rows_max:
                 if self._tree.history_policies.nearest(path, even_ended=True) is not None:
                     return found, False

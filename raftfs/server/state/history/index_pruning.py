@@ -1,7 +1,7 @@
-"""Prunes the tables that describe revisions which are no longer readable: ``minute``, ``removal`` and ``marker_id``.
+"""Prunes the tables that describe unreadable revisions: ``minute``, ``removal``, ``name_end`` and ``marker_id``.
 
 One step of pruning can pass any number of their rows, for example after a year without deletions. From format 6 on,
-they are deleted in bounded steps of their own. No read uses a row that is left meanwhile.
+they are deleted in bounded steps of their own. A row that is left meanwhile changes no read.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import sqlite3
 
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.active_format import active_format
+from raftfs.server.state.tables.name_ends import has_old_name_ends, prune_name_ends
 from raftfs.server.state.version_tables.version_ids import prune_delete_marker_ids
 
 
@@ -17,6 +18,8 @@ def do_indexes_need_pruning(db: sqlite3.Connection) -> bool:
     if active_format(db) < Since.BOUNDED_STEPS:
         return False
     (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
+    if has_old_name_ends(db, oldest):
+        return True
     return bool(_old_minutes(db, oldest, 1) or _old_removals(db, oldest, 1) or _old_markers(db, oldest, 1))
 
 
@@ -32,7 +35,8 @@ def prune_indexes(db: sqlite3.Connection, oldest: int, limit: int) -> int:
     if markers:
         prune_delete_marker_ids(db, markers[0] - 1, markers[-1])
         db.execute("UPDATE pruning SET last_marker = ?", (markers[-1],))
-    return max(len(minutes), len(removals), len(markers))
+    name_ends = prune_name_ends(db, oldest, limit)
+    return max(len(minutes), len(removals), len(markers), name_ends)
 
 
 def _old_minutes(db: sqlite3.Connection, oldest: int, limit: int) -> list[int]:

@@ -16,7 +16,7 @@ from raftfs.common import paths
 from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.gradual_deletion import find_gradual_deletion, was_only_for_delete_marker
 from raftfs.server.state.queries.key_history import KeyHistoryPage
-from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
+from raftfs.server.state.queries.path_history import HistoryPage, NameBinding, PastVersion, PathHistory, name_bindings
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
@@ -89,11 +89,9 @@ def _iter_retained_names(db: sqlite3.Connection, directory: int, path: str, afte
 def _iter_former_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
     """Yield (name, is still deleted) for each former entry of a directory. Skip entries from when the directory was not
     at ``path``: they are not in this path's history, and a page cursor would leak their names."""
-    bindings = (
-        [binding for binding in name_bindings(db, path) if binding and binding.inode == directory]
-        if path != paths.ROOT
-        else []
-    )
+    unread = (binding for binding in name_bindings(db, path) if binding is not None)
+    bindings: list[NameBinding] = []
+    read_back_to = INTEGER_MAX
     query = (
         "SELECT name, max(rev_from), rev_to, gone AND NOT EXISTS"  # gone comes from the row with the maximum
         " (SELECT 1 FROM dirent WHERE dirent.parent = dirent_past.parent AND dirent.name = dirent_past.name)"
@@ -102,7 +100,11 @@ def _iter_former_names(db: sqlite3.Connection, directory: int, path: str, after:
     with closing(db.execute(query, (directory, after))) as rows:
         for name, since, until, is_removed in rows:
             raise_if_read_cancelled()
-            if path == paths.ROOT or any(since < binding.until and binding.since < until for binding in bindings):
+            while since < read_back_to and (older := next(unread, None)) is not None:
+                read_back_to = older.since
+                if older.inode == directory:
+                    bindings.append(older)
+            if any(since < binding.until and binding.since < until for binding in bindings):
                 yield name, bool(is_removed)
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 
 import heapq
 import sqlite3
-from collections.abc import Iterator
-from itertools import groupby
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import groupby, islice
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -15,11 +16,20 @@ import msgspec
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.queries.listing import KeyWalk
-from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, is_directory, name_bindings
+from raftfs.server.state.queries.path_history import (
+    NameBinding,
+    PastVersion,
+    PathHistory,
+    Removal,
+    is_directory,
+    unindexed_bindings,
+    walk_bindings,
+)
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_marks import has_key_attributes
+from raftfs.server.state.tables.name_ends import Unlinked, find_unlinked_kinds, next_unlinked_name, supports_name_ends
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
@@ -38,12 +48,11 @@ class KeyHistoryPage(msgspec.Struct, frozen=True):
     before: int | None = None
 
 
-class _InodeRevisionRange(NamedTuple):
-    """The revisions [``since``, ``until``) during which an inode had a given path."""
+class _Directory(NamedTuple):
+    """All directories that ever had a path. ``bindings``: those whose entries ``name_end`` may not list."""
 
-    inode: int
-    since: int
-    until: int
+    path: str
+    bindings: list[NameBinding]
 
 
 class _HistoricalTree:
@@ -56,10 +65,11 @@ class _HistoricalTree:
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._directories: list[list[_InodeRevisionRange]] = []  # indexed by synthetic number
+        self._has_name_ends = supports_name_ends(db)
+        self._directories: list[_Directory] = []  # indexed by synthetic number
 
-    def add_synthetic_directory(self, spans: list[_InodeRevisionRange]) -> VersionRow:
-        self._directories.append(spans)
+    def add_synthetic_directory(self, path: str, bindings: list[NameBinding]) -> VersionRow:
+        self._directories.append(_Directory(path, bindings))
         return _DIRECTORY_STUB._replace(inode=len(self._directories) - 1)
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
@@ -71,37 +81,66 @@ class _HistoricalTree:
 
     def _list_names(self, directory: int, after: str, limit: int) -> list[str]:
         """Return up to ``limit`` names after ``after`` that a directory has ever contained."""
+        path, bindings = self._directories[directory]
         found: set[str] = set()
-        for span in self._directories[directory]:
+        if self._has_name_ends:
+            found.update(islice(_iter_names(partial(next_unlinked_name, self._db, path), after), limit))
+        for binding in bindings:
             raise_if_read_cancelled()
-            parameters = {**span._asdict(), "after": after, "limit": limit}
-            for table, condition in (("dirent", ""), ("dirent_past", " AND rev_to > :since")):
-                rows = self._db.execute(
-                    f"SELECT DISTINCT name FROM {table} WHERE parent = :inode AND name > :after AND rev_from < :until"
-                    f"{condition} ORDER BY name LIMIT :limit",
-                    parameters,
-                )
-                found.update(name for (name,) in rows)
+            rows = self._db.execute(
+                "SELECT name FROM dirent WHERE parent = ? AND name > ? AND rev_from < ? ORDER BY name LIMIT ?",
+                (binding.inode, after, binding.until, limit),
+            )
+            found.update(name for (name,) in rows)
+            found.update(islice(_iter_names(partial(self._next_past_name, binding), after), limit))
         return sorted(found)[:limit]
+
+    def _next_past_name(self, directory: NameBinding, after: str) -> str | None:
+        row = self._db.execute(
+            "SELECT name FROM dirent_past WHERE parent = ? AND name > ? AND rev_from < ? AND rev_to > ?"
+            " ORDER BY name LIMIT 1",
+            (directory.inode, after, directory.until, directory.since),
+        ).fetchone()
+        return None if row is None else str(row[0])
 
     def entries_named(self, parent: int, name: str) -> list[VersionRow]:
         """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory. The
         stub has an inode only if the path has never had another."""
+        directory = self._directories[parent]
+        path = paths.join(directory.path, name)
         found = [
-            _InodeRevisionRange(inode, max(since, span.since), min(until, span.until))
-            for span in self._directories[parent]
-            for inode, since, until in self._db.execute(
-                "SELECT inode, rev_from, :now FROM dirent WHERE parent = :inode AND name = :name UNION ALL"
-                " SELECT inode, rev_from, rev_to FROM dirent_past WHERE parent = :inode AND name = :name",
-                {"inode": span.inode, "name": name, "now": INTEGER_MAX},
-            )
-            if inode != PRUNED_INODE and since < span.until and until > span.since
+            binding
+            for outer in directory.bindings
+            for binding in unindexed_bindings(self._db, path, outer)
+            if binding.inode != PRUNED_INODE
         ]
-        directories = [span for span in found if is_directory(self._db, span.inode)]
-        if len(found) == 1 and not directories and found[0].until == INTEGER_MAX:
+        unlinked = find_unlinked_kinds(self._db, path) if self._has_name_ends else set()
+        directories = [binding for binding in found if is_directory(self._db, binding.inode)]
+        if len(found) == 1 and not directories and not unlinked and found[0].until == INTEGER_MAX:
             return [_FILE_STUB._replace(inode=found[0].inode)]
-        files = [_FILE_STUB] if len(directories) < len(found) else []
-        return files + ([self.add_synthetic_directory(directories)] if directories else [])
+        entries = []
+        if len(directories) < len(found) or Unlinked.FILE in unlinked:
+            entries.append(_FILE_STUB)
+        if Unlinked.TREE in unlinked:  # its parent may have ended empty, and is then not among the bindings
+            directories = _find_unindexed_directories(self._db, path)
+        if directories or unlinked - {Unlinked.FILE}:
+            entries.append(self.add_synthetic_directory(path, directories))
+        return entries
+
+
+def _find_unindexed_directories(db: sqlite3.Connection, path: str) -> list[NameBinding]:
+    return [
+        binding
+        for binding, is_ancestor in walk_bindings(db, path, only=Unlinked.TREE)
+        if not is_ancestor and is_directory(db, binding.inode)
+    ]
+
+
+def _iter_names(find_next: Callable[[str], str | None], after: str) -> Iterator[str]:
+    """Seek each name separately, because SELECT DISTINCT would read all rows of a name that was often reused."""
+    while (name := find_next(after)) is not None:
+        yield name
+        after = name
 
 
 def walk_historical_keys(
@@ -109,13 +148,7 @@ def walk_historical_keys(
 ) -> Iterator[tuple[str, VersionRow]]:
     """Yield each key that exists or existed below ``path``, with a stub that tells files from directories."""
     tree = _HistoricalTree(db)
-    if path == paths.ROOT:
-        spans = [_InodeRevisionRange(ROOT_INODE, 0, INTEGER_MAX)]
-    else:
-        spans = [_InodeRevisionRange(*span[:3]) for span in name_bindings(db, path) if span is not None]
-    top = tree.add_synthetic_directory(
-        [span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)]
-    )
+    top = tree.add_synthetic_directory(path, _find_unindexed_directories(db, path))
     return KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)
 
 

@@ -2,14 +2,15 @@
 
 A path refers to different inodes over time, because any of its ancestors may have been replaced or moved. So each
 component is looked up once per *binding* of its parent: a range of revisions in which a path referred to one inode.
+The bindings of ancestors during which the path cannot have existed are skipped; see ``tables.name_ends``.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
-from itertools import chain
+from itertools import chain, takewhile
 from typing import NamedTuple, TypeGuard
 
 import msgspec
@@ -21,11 +22,13 @@ from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.name_ends import PathEnds, Unlinked, find_unlinked_kinds, supports_name_ends
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
 from raftfs.server.state.tables.revision_spans import last_revision_before_command, last_revision_of_command
 from raftfs.server.state.version_tables.forgotten import (
     HiddenHistoryEntry,
     find_forgotten_entry,
+    find_last_reinstatement,
     has_forgotten_entries,
     has_forgotten_rows,
 )
@@ -120,26 +123,44 @@ class VersionSpan(NamedTuple):
         return PastVersion(stat, self.since, self.until, self.ended_ms, self.removed, self.at, self.is_kept)
 
 
-def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False) -> Iterator[NameBinding | None]:
-    """Yield the bindings of a path other than the root, newest first.
+def name_bindings(
+    db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX, *, all_pruned: bool = False
+) -> Iterator[NameBinding | None]:
+    """Yield the bindings of a path other than the root that started before the revision ``seek``, newest first.
 
     Also yield None for each directory visited on the way, so that the caller can bound the work. ``all_pruned``: also
     yield the bindings of pruned ancestors, during which the path's inode is unknown.
     """
-    for binding, is_ancestor in walk_bindings(db, path):
+    last_pruned = db.execute("SELECT whole FROM pruning").fetchone()[0] if all_pruned else 0
+    for binding, is_ancestor in walk_bindings(db, path, seek, all_until=last_pruned):
         is_wanted = not is_ancestor or (all_pruned and binding.inode == PRUNED_INODE)
         yield binding if is_wanted else None
 
 
-def walk_bindings(db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX) -> Iterator[tuple[NameBinding, bool]]:
+def walk_bindings(
+    db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX, only: Unlinked | None = None, *, all_until: int = 0
+) -> Iterator[tuple[NameBinding, bool]]:
     """Yield the bindings of a path that started before the revision ``seek``, newest first, and on the way those of its
-    ancestors (marked True). None ends later than the one before it. Newer bindings are not read."""
+    ancestors (marked True). None ends later than the one before it. Newer bindings are not read.
+
+    ``only``: skip the path's bindings that ``name_end`` lists as another kind. ``all_until``: skip nothing that
+    started before this revision.
+    """
     names = paths.components(path)
     root = NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)
     if not names:
         yield root, False
         return
-    levels = [_bindings_within_parent(db, names[0], root, seek)]
+    ends = PathEnds(db, path, Unlinked if only is None else [only])
+
+    def last_end(revision: int) -> int:
+        return max(ends.last_until(revision), min(revision, all_until))
+
+    def descend(depth: int, directory: NameBinding) -> Iterator[NameBinding]:
+        may_skip = only is not None or depth < len(names) - 1
+        return _bindings_within_parent(db, names[depth], directory, seek, last_end if may_skip else None)
+
+    levels = [descend(0, root)]
     while levels:
         binding = next(levels[-1], None)
         if binding is None:
@@ -148,13 +169,26 @@ def walk_bindings(db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX) ->
         is_ancestor = len(levels) < len(names)
         yield binding, is_ancestor
         if is_ancestor:
-            levels.append(_bindings_within_parent(db, names[len(levels)], binding, seek))
+            levels.append(descend(len(levels), binding))
+
+
+def unindexed_bindings(db: sqlite3.Connection, path: str, parent: NameBinding) -> Iterator[NameBinding]:
+    """Yield the bindings of a path during one of its parent, except for the files and empty directories that
+    ``name_end`` lists."""
+    ends = PathEnds(db, path, [Unlinked.TREE], with_ancestors=False)
+
+    def last_end(revision: int) -> int:
+        return revision if revision == parent.until else ends.last_until(revision)
+
+    _, name = paths.split(path)
+    return _bindings_within_parent(db, name, parent, INTEGER_MAX, last_end)
 
 
 def _bindings_within_parent(
-    db: sqlite3.Connection, name: str, directory: NameBinding, seek: int
+    db: sqlite3.Connection, name: str, directory: NameBinding, seek: int, last_end: Callable[[int], int] | None
 ) -> Iterator[NameBinding]:
-    """Yield the bindings of a name during one binding of its parent directory, newest first."""
+    """Yield the bindings of a name during one binding of its parent directory, newest first. With ``last_end`` (see
+    ``PathEnds.last_until``), skip those in which nothing of interest ended."""
     before = min(directory.until, seek)
     while True:
         raise_if_read_cancelled()
@@ -169,10 +203,17 @@ def _bindings_within_parent(
             binding = _clip_binding_to_parent(NameBinding(*row), directory)
             if binding.until <= directory.since:
                 return
+            end = binding.until if last_end is None else last_end(binding.until)
+            if end <= directory.since:
+                return
+            if end <= binding.since < binding.until:
+                before = end
+                break
             yield binding
-        if len(rows) < _ROWS_PER_QUERY:
-            return
-        before = rows[-1][1]
+        else:
+            if len(rows) < _ROWS_PER_QUERY:
+                return
+            before = rows[-1][1]
 
 
 def _clip_binding_to_parent(binding: NameBinding, outer: NameBinding) -> NameBinding:
@@ -198,6 +239,10 @@ class PathHistory:
     def _snapshot_revisions(self) -> list[int]:
         return [revision for (revision,) in self._db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")]
 
+    @cached_property
+    def _has_name_ends(self) -> bool:
+        return supports_name_ends(self._db)
+
     @property
     def has_retained_versions(self) -> bool:
         return self.has_locked_versions or self.has_kept_versions
@@ -205,7 +250,7 @@ class PathHistory:
     def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
         entries, removals, following = list[PastVersion](), list[Removal](), list[Removal]()
-        for scanned, found in enumerate(self.iter_versions_and_deletions(path, before)):
+        for scanned, found in enumerate(self.iter_for_read(path, before, only_files=only_files)):
             if isinstance(found, Removal):
                 following.append(found)
             elif isinstance(found, VersionSpan):
@@ -231,6 +276,25 @@ class PathHistory:
         """
         return self._merge_retained(path, before, self._iter_unpruned(path, before), with_kept=with_kept)
 
+    def iter_for_read(
+        self, path: str, before: int | None = None, *, only_files: bool = False
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """Like ``iter_versions_and_deletions``, without passing over what is newer than ``before``. With
+        ``only_files``, directories may be left out. Not for commands, whose results depend on the resume points."""
+        start = before or INTEGER_MAX
+        if before and self._has_forgotten:
+            start = max(before, find_last_reinstatement(self._db, path, before) + 1)
+        only = None
+        if only_files and self._has_name_ends and find_unlinked_kinds(self._db, path) - {Unlinked.FILE}:
+            only = Unlinked.FILE
+        return self._merge_retained(path, before, self._iter_unpruned(path, before, start, only=only))
+
+    def iter_between(self, path: str, first: int, last: int) -> Iterator[VersionSpan | Removal | int]:
+        """Like ``iter_resumable`` without kept versions, for the bindings that touch the revisions [first, last]."""
+        unpruned = self.iter_unpruned_resumable(path, last + 1, last + 1)
+        entries = self._merge_retained(path, last + 1, unpruned, with_kept=False)
+        return takewhile(lambda one: not isinstance(one, int) or one >= first, entries)
+
     def iter_resumable(
         self, path: str, before: int | None = None, seek: int = INTEGER_MAX, gaps: Sequence[tuple[int, int]] = ()
     ) -> Iterator[VersionSpan | Removal | int]:
@@ -246,7 +310,7 @@ class PathHistory:
         self, path: str, before: int | None = None, seek: int = INTEGER_MAX, gaps: Sequence[tuple[int, int]] = ()
     ) -> Iterator[VersionSpan | Removal | int]:
         """Like ``iter_resumable``, without kept and locked versions."""
-        entries = self._iter_unpruned(path, before, seek)
+        entries = self._iter_unpruned(path, before, seek, is_resumable=True)
         waiting = [*reversed(gaps)]
         while (one := next(entries, None)) is not None:
             yield one
@@ -255,7 +319,8 @@ class PathHistory:
             while waiting and one < waiting[-1][0]:
                 _, lower = waiting.pop()
                 if lower < one:
-                    entries = self._iter_unpruned(path, min(before or INTEGER_MAX, lower + 1), lower + 1)
+                    limit = min(before or INTEGER_MAX, lower + 1)
+                    entries = self._iter_unpruned(path, limit, lower + 1, is_resumable=True)
 
     def _merge_retained(
         self, path: str, before: int | None, entries: Iterator[VersionSpan | Removal | int], *, with_kept: bool = True
@@ -352,23 +417,29 @@ class PathHistory:
         return VersionSpan(row.version, row.since, row.until, row.ended_ms, is_removed, at)
 
     def _iter_unpruned(
-        self, path: str, before: int | None, seek: int | None = None
+        self,
+        path: str,
+        before: int | None,
+        seek: int = INTEGER_MAX,
+        *,
+        is_resumable: bool = False,
+        only: Unlinked | None = None,
     ) -> Iterator[VersionSpan | Removal | int]:
-        """With ``seek``, the resume points are those of ``iter_resumable``. Older formats count the others."""
+        """``is_resumable``: the resume points are those of ``iter_resumable``. Older formats count the others."""
         has_forgotten = self._has_forgotten and has_forgotten_entries(self._db, path)
 
         def forgotten(revision: int) -> HiddenHistoryEntry | None:
             return find_forgotten_entry(self._db, path, revision) if has_forgotten else None
 
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
-        for binding, is_ancestor in walk_bindings(self._db, path, seek or INTEGER_MAX):
-            if seek is not None:
+        for binding, is_ancestor in walk_bindings(self._db, path, seek or INTEGER_MAX, only):
+            if is_resumable:
                 yield binding.until
             else:
                 yield 0 if is_ancestor else min(binding.until, limit)
             if is_ancestor:
                 continue
-            if newer is None and seek not in (None, INTEGER_MAX):
+            if only is not None or (newer is None and seek != INTEGER_MAX):  # the next binding may have been skipped
                 newer = self._find_start_in_same_command(path, binding.until)
             if binding.until < limit and not forgotten(binding.until) and self.ends_in_deletion(path, binding, newer):
                 yield self._removal(path, binding.until, binding.ended_ms)
@@ -376,7 +447,7 @@ class PathHistory:
             for span in self._versions_during_binding(binding, limit, is_removed=is_removed):
                 hidden = forgotten(span.revision)
                 if hidden is not None and span.since < hidden.until:
-                    if seek is not None:
+                    if is_resumable:
                         yield span.since
                     continue
                 since = hidden.since if hidden is not None and span.since == hidden.reinstated_at else span.since

@@ -244,7 +244,7 @@ class VersionExport:
         is_versioned = self._versioning_of(path).status is not None
         pending = PendingEntries(self._db, path)
         replaced = ReplacedNulls(self._db, self._history, path, self._versioning_of(path), at=self._shown)
-        for entry in self._history.iter_versions_and_deletions(path, before or self._shown + 1):
+        for entry in self._history.iter_for_read(path, before or self._shown + 1, only_files=True):
             if isinstance(entry, int):
                 yield 0 if is_current_due else entry
                 continue

@@ -25,10 +25,18 @@ from raftfs.server.state.queries.path_history import (
 )
 from raftfs.server.state.queries.pending_keeping import has_jobs_around
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls, end_of
+from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.name_ends import PathEnds, Unlinked, has_more_former_files, supports_name_ends
 from raftfs.server.state.version_tables.history_policies import find_history_policy
-from raftfs.server.state.version_tables.kept_versions import KeptRow, find_kept_data, find_kept_id, find_kept_position
+from raftfs.server.state.version_tables.kept_versions import (
+    KeptRow,
+    find_kept_data,
+    find_kept_id,
+    find_kept_position,
+    select_kept_rows,
+)
 from raftfs.server.state.version_tables.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
@@ -97,7 +105,7 @@ def add_version_ids(db: sqlite3.Connection, current: int, versions: list[PastVer
 
 def find_current_marker(db: sqlite3.Connection, current: int, path: str) -> Removal | None:
     """Return the delete marker that S3 shows as the newest version of a path, if any. Raises MalformedSetting."""
-    entries = PathHistory(db, current).iter_versions_and_deletions(path)
+    entries = PathHistory(db, current).iter_for_read(path, only_files=True)
     newest = next(filter(is_file_or_delete_marker, entries), None)
     if not isinstance(newest, Removal):
         return None
@@ -112,17 +120,24 @@ def find_versions(
     current: int,
     path: str,
     ids: Collection[str],
-    rows_max: int,
+    rules: Rules,
     count_searched: Callable[[int], None] = lambda _rows: None,
     settled: int = INTEGER_MAX,
 ) -> dict[str, FoundVersion]:
     """Return those versions and markers of a path that have one of the ``ids``, by ID. Without versioning, only the
     current version has an ID, which is null. The work does not depend on the number of kept versions, and is at most
-    ``rows_max`` other entries, whose number ``count_searched`` gets. ``settled``: see ``ReplacedNulls``. Raises
-    MalformedSetting, HistoryTooLong."""
+    ``rules.undelete_rows_max`` other entries, whose number ``count_searched`` gets. ``settled``: see ``ReplacedNulls``.
+    Raises MalformedSetting, HistoryTooLong."""
+    rows_max = rules.undelete_rows_max
     versioning = load_versioning(db, path)
     history = PathHistory(db, current)
-    rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rows_max))
+    # Null and decimal IDs depend on the other entries of the history.
+    are_ids_stored = versioning.status is not None and not any(one == NULL_ID or one.isdecimal() for one in ids)
+    if ids and are_ids_stored and is_searched_by_kept_rows(db, path, rules, settled):
+        searched = history.iter_between(path, *_find_revision_range(db, current, history, path, ids, versioning))
+    else:
+        searched = history.iter_versions_and_deletions(path, with_kept=False)
+    rows = list(islice(searched, rows_max))
     count_searched(len(rows))
     entries = [one for one in rows if is_file_or_delete_marker(one)]
     if versioning.status is None:
@@ -162,6 +177,40 @@ def find_versions(
             revisions.update(row.version.rev_from for row in rows_of_data(db, path, origin_of(entry.version)))
         found[requested] = FoundVersion(entry, revisions)
     return found
+
+
+def is_searched_by_kept_rows(db: sqlite3.Connection, path: str, rules: Rules, settled: int) -> bool:
+    """Return True if a path had many files, as that of a lock file does, and its kept rows tell when it had each
+    noncurrent version. They do not yet after a change since the revision ``settled``."""
+    if not supports_name_ends(db) or not has_more_former_files(db, path, rules.former_files_searched_max):
+        return False
+    present = namespace.find(db, path)
+    if present is not None and present.rev_from > settled:
+        return False
+    last_end = PathEnds(db, path, [Unlinked.FILE]).last_until(INTEGER_MAX - 1)
+    return last_end <= settled and are_all_versions_kept(db, path)
+
+
+def _find_revision_range(
+    db: sqlite3.Connection, current: int, history: PathHistory, path: str, ids: Collection[str], versioning: Versioning
+) -> tuple[int, int]:
+    """Return the first and the last revision at which a path with complete kept rows can have had one of the IDs."""
+    revisions = []
+    missing = set(ids)
+    for version_id in set(ids):
+        for row in select_kept_rows(db, "path = :path AND version_id = :id", path=path, id=version_id):
+            revisions += [row.origin, row.since, row.until]
+            missing.discard(version_id)
+    present = namespace.find(db, path)
+    if present is not None and not present.is_directory:
+        origin = origin_of(present)
+        version_id = versioning.version_id(namespace.decode_record(present.metadata).version_id, origin)
+        if version_id in ids:
+            revisions += [origin, current]
+            missing.discard(version_id)
+    if missing:  # on a standby, a snapshot or a lock can outlast a kept row
+        revisions += [0, history.oldest_revision]
+    return min(revisions), max(revisions)
 
 
 def _has_lost_position(db: sqlite3.Connection, history: PathHistory, path: str, entry: VersionSpan | Removal) -> bool:

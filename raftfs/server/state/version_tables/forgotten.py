@@ -51,6 +51,12 @@ def find_forgotten_entry(db: sqlite3.Connection, path: str, revision: int) -> Hi
     return None if row is None else HiddenHistoryEntry(*row)
 
 
+def find_last_reinstatement(db: sqlite3.Connection, path: str, before: int) -> int:
+    """Return the last revision at which a version with a position below ``before`` became current again, or 0."""
+    query = "SELECT coalesce(max(back), 0) FROM forgotten WHERE path = ? AND revision < ?"
+    return int(db.execute(query, (path, before)).fetchone()[0])
+
+
 def add_forgotten_version(
     db: sqlite3.Connection,
     path: str,

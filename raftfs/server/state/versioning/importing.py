@@ -141,10 +141,9 @@ class VersionImporter:
             origins.append(origin_of(current))
         if self._tree.version_ids.versioning(path).status is None or are_all_versions_kept(self._db, path):
             return origins
-        rows_max = self._meta.rules.undelete_rows_max
         try:
             found = find_versions(
-                self._db, self._meta.revision, path, [version_id], rows_max, self._tree.count_searched_rows
+                self._db, self._meta.revision, path, [version_id], self._meta.rules, self._tree.count_searched_rows
             )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None

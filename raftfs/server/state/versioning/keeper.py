@@ -196,11 +196,16 @@ class VersionKeeper:
             record_version_change(self._db, self._meta, path)
 
     def _is_newest_null(self, row: KeptRow) -> bool:
-        rows_max = self._meta.rules.undelete_rows_max
         settled = self._tree.revision_before_command
         try:
             found = find_versions(
-                self._db, self._meta.revision, row.path, [NULL_ID], rows_max, self._tree.count_searched_rows, settled
+                self._db,
+                self._meta.revision,
+                row.path,
+                [NULL_ID],
+                self._meta.rules,
+                self._tree.count_searched_rows,
+                settled,
             )
         except (HistoryTooLong, MalformedSetting):
             return False

@@ -17,6 +17,7 @@ import msgspec
 from raftfs.common import paths
 from raftfs.server.state.queries.path_history import walk_bindings
 from raftfs.server.state.storage.schema import INTEGER_MAX
+from raftfs.server.state.tables.name_ends import Unlinked, next_unlinked_name, supports_name_ends
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
 _NEXT_NAME_SQL: Final = (
@@ -74,7 +75,14 @@ def _search_directories(
     seek = search.seek
     search.seek = INTEGER_MAX
     rows = 1
-    for binding, is_ancestor in walk_bindings(db, paths.join(top, prefix) if prefix else top, seek):
+    directory = paths.join(top, prefix) if prefix else top
+    only = None
+    # ``name_end`` has the names of all times, of which a job for a recent change needs few.
+    if first == 0 and supports_name_ends(db):
+        only = Unlinked.TREE
+        if (name := next_unlinked_name(db, directory, start)) is not None:
+            _offer(search, f"{prefix}/{name}" if prefix else name)
+    for binding, is_ancestor in walk_bindings(db, directory, seek, only):
         if binding.until < first:
             break
         if rows > rows_max and binding.until < seek:

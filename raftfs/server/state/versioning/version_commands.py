@@ -42,11 +42,10 @@ class VersionCommandHandler:
 
     def find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
         check_path(path, self._meta.rules)
-        rows_max = self._meta.rules.undelete_rows_max
         settled = self._tree.revision_before_command
         try:
             return find_versions(
-                self._db, self._meta.revision, path, ids, rows_max, self._tree.count_searched_rows, settled
+                self._db, self._meta.revision, path, ids, self._meta.rules, self._tree.count_searched_rows, settled
             )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
