@@ -8,4 +8,4 @@ from raftfs.server.state.commands import PruneExpendable
 async def prune_expendable_history(cluster: InProcessCluster) -> None:
     leader = cluster.nodes["n1"].service
     candidates = find_oldest_candidates(leader.reader, None, 100)
-    await leader.proposer.propose(PruneExpendable([one.version for one in candidates]))
+    await leader.proposer.propose(PruneExpendable([one.version for one in candidates], chunk_grace_ms=0))

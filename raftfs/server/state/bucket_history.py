@@ -182,8 +182,8 @@ def find_freeing_candidates(reader: Reader, freed_by_content: Mapping[int, int])
 
 
 def select_prunable(db: sqlite3.Connection, versions: Iterable[NominatedVersion]) -> list[NominatedVersion]:
-    """Return the nominations that fit into a command, and whose versions it would delete."""
-    protections = Protections(db, load_meta(db), Deletion.EXPENDABLE)
+    """Return the nominations that fit into a command, and whose versions it would delete after the read window."""
+    protections = Protections(db, load_meta(db), Deletion.EXPENDABLE, chunk_grace_s=0)
     return [one for one in versions if _is_prunable(db, one, protections)]
 
 

@@ -55,7 +55,9 @@ async def prune(cluster, source, **settings) -> None:
 async def replace_and_expend(cluster, source, entry) -> None:
     replaced = await source.write(entry.path, b"replaced")
     nominated = NominatedVersion(entry.inode, entry.revision, replaced.revision, [entry.path])
-    assert (await cluster.nodes["n1"].service.proposer.propose(PruneExpendable([nominated]))).pruned == 1
+    assert (
+        await cluster.nodes["n1"].service.proposer.propose(PruneExpendable([nominated], chunk_grace_ms=0))
+    ).pruned == 1
 
 
 async def read_versions(site: AsyncClient, path: str) -> list[bytes]:

@@ -564,7 +564,8 @@ def _prune_expendable(s: CommandSource) -> Script:
     """Nominate the old versions of all directories, most of which the state machine must spare."""
     yield c.ConfigureBucket(s.directory(), ["expendable_history"], buckets.BucketConfiguration(expendable_history=True))
     old = [one for bucket in list_bucket_spans(s.reader) for one in iter_old_versions(s.reader, bucket)]
-    yield c.PruneExpendable([c.NominatedVersion(one.inode, one.revision, one.until, [one.path]) for one in old[:20]])
+    versions = [c.NominatedVersion(one.inode, one.revision, one.until, [one.path]) for one in old[:20]]
+    yield c.PruneExpendable(versions, 0 if s.reader.applied_position().format >= Since.READ_WINDOW else None)
 
 
 def _set_read_holds(s: CommandSource) -> c.SetReadHolds:

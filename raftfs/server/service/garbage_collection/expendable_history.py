@@ -185,20 +185,23 @@ class ExpendableHistoryPruner:
                 cuts = shortage_policy.plan_cuts(await self._describe_disks(), histories)
                 if not cuts or not self._retention.may_delete_by_age:
                     return
-                await self._prune(bucket, batch)
+                await self._prune(bucket, batch, is_urgent=any(cut.is_urgent for cut in cuts))
                 after = batch[-1]
                 while unpruned and pruning_order(unpruned[0].version) <= pruning_order(after):
                     one = unpruned.popleft()
                     self._pruned.append(_PrunedData(bucket, one.ended_ms, one.size))
 
-    async def _prune(self, bucket: str, batch: list[NominatedVersion]) -> None:
+    async def _prune(self, bucket: str, batch: list[NominatedVersion], *, is_urgent: bool) -> None:
         await self._publish_holds()
         started_s = self._context.clock.monotonic()
         # What a snapshot keeps is found again by every search, and must not cost log entries on a full disk.
         versions = await self._thread.call(lambda reader: reader.run_query(select_prunable, batch))
         if versions:
             self._warn(bucket)
-            await self._proposer.propose(PruneExpendable(versions))
+            grace_ms = None
+            if is_urgent and self._context.reader.applied_position().format >= Since.READ_WINDOW:
+                grace_ms = int(1000 * min(self._chunk_grace_s, limits.HISTORY_READ_S))
+            await self._proposer.propose(PruneExpendable(versions, grace_ms))
             while self._context.reader.run_query(has_unreferenced_contents):
                 await self._rest_after(started_s)
                 started_s = self._context.clock.monotonic()

@@ -9,6 +9,7 @@ The names stay until they expire, so a read of a deleted version raises Pruned i
 
 from __future__ import annotations
 
+import math
 import sqlite3
 from typing import Final, NamedTuple
 
@@ -135,7 +136,8 @@ class ExpendablePruner:
 
     def prune(self, command: PruneExpendable) -> Result:
         self._validate(command)
-        protections = Protections(self._db, self._meta, Deletion.EXPENDABLE)
+        grace_s = math.inf if command.chunk_grace_ms is None else command.chunk_grace_ms / 1000
+        protections = Protections(self._db, self._meta, Deletion.EXPENDABLE, chunk_grace_s=grace_s)
         pruned = 0
         for nominated in command.versions:
             if (found := find_expendable_version(self._db, nominated, protections)) is not None:
@@ -146,6 +148,7 @@ class ExpendablePruner:
 
     def _validate(self, command: PruneExpendable) -> None:
         rules = self._meta.rules
+        check_range("grace period", command.chunk_grace_ms or 0, 0, INTEGER_MAX)
         check_range("number of versions", len(command.versions), 0, rules.prune_rows_max)
         check_range("number of names", sum(map(count_names, command.versions)), 0, rules.undelete_rows_max)
         for nominated in command.versions:

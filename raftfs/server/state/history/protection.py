@@ -67,7 +67,7 @@ RESPECTED: Final[Mapping[Deletion, Mapping[Protection, int]]] = {
         Protection.READ_HOLD: ALWAYS,
         Protection.RETAINED_COPY: ALWAYS,  # deleting the row would free no space
         Protection.KEEPING_JOB: ALWAYS,
-        Protection.READ_WINDOW: NEVER,  # the leader applies ``read_window_s`` to its nominations
+        Protection.READ_WINDOW: Since.READ_WINDOW,  # before that, only the leader's nominations do
     },
 }
 """The first data format in which each way of deleting respects each protection."""
@@ -103,9 +103,12 @@ def erasable_sql(db: sqlite3.Connection) -> str:
 class Protections:
     """The protections against one way of deleting. Valid until a snapshot, a keeping job or a setting changes."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, deletion: Deletion) -> None:
+    def __init__(
+        self, db: sqlite3.Connection, meta: StateMeta, deletion: Deletion, *, chunk_grace_s: float = math.inf
+    ) -> None:
         self._db = db
         self._meta = meta
+        self._chunk_grace_s = chunk_grace_s
         self._respected = {one for one in Protection if meta.format >= RESPECTED[deletion][one]}
         self._guesser = PathGuesser(db)
 
@@ -155,7 +158,8 @@ class Protections:
 
     @cached_property
     def _window_start_ms(self) -> int:
-        return self._meta.clock_ms - round(1000 * read_window_s(self._db, self._meta.rules))
+        window_s = read_window_s(self._db, self._meta.rules, chunk_grace_s=self._chunk_grace_s)
+        return self._meta.clock_ms - round(1000 * window_s)
 
     @cached_property
     def _first_revision_of_jobs(self) -> int:

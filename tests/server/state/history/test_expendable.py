@@ -53,10 +53,10 @@ def candidates(driver, after=None, limit=500):
 
 def prune(driver):
     """Prune the candidates, and then nominate everything else too. Return the number of pruned versions."""
-    pruned = must(driver, c.PruneExpendable(candidates(driver))).pruned
+    pruned = must(driver, c.PruneExpendable(candidates(driver), chunk_grace_ms=0)).pruned
     old = [one for bucket in list_bucket_spans(driver.reader) for one in iter_old_versions(driver.reader, bucket)]
     others = [c.NominatedVersion(one.inode, one.revision, one.until, [one.path]) for one in old]
-    assert must(driver, c.PruneExpendable(others[:500])).pruned == 0
+    assert must(driver, c.PruneExpendable(others[:500], chunk_grace_ms=0)).pruned == 0
     return pruned
 
 
@@ -123,10 +123,14 @@ def test_notice_names_the_end_of_the_last_pruned_version_until_that_would_have_e
     notices = partial(store.reader.run_query, load_pruned_histories)
     must(store, *map(write, ["/b/1", "/b/2", "/b/3"]), *map(c.Remove, ["/b/1", "/b/2", "/b/3"]))
     first, second, _ = find_oldest_candidates(store.reader, None, 3)
-    must(store, c.PruneExpendable([]))
+    must(store, c.PruneExpendable([], chunk_grace_ms=0))
     assert not notices("/")
 
-    must(store, c.PruneExpendable([second.version]), c.PruneExpendable([first.version]))
+    must(
+        store,
+        c.PruneExpendable([second.version], chunk_grace_ms=0),
+        c.PruneExpendable([first.version], chunk_grace_ms=0),
+    )
 
     assert [(one.bucket, one.until_ms) for one in notices("/")] == [("b", second.ended_ms)]
     assert notices("/b/d/f") == notices("/")
@@ -157,7 +161,7 @@ def test_version_that_a_keeping_job_has_not_reached_stays(tmp_path):
 def test_outdated_nomination_deletes_nothing(store, change):
     must(store, write("/b/f"), c.Remove("/b/f"))
     (nominated,) = candidates(store)
-    assert must(store, change, c.PruneExpendable([nominated])).pruned == 0
+    assert must(store, change, c.PruneExpendable([nominated], chunk_grace_ms=0)).pruned == 0
 
 
 def test_files_that_were_moved_within_expendable_buckets_are_pruned(store):
@@ -185,7 +189,7 @@ def test_move_does_not_shorten_the_history_of_another_directory(store, commands)
 
 def test_directory_that_has_lost_a_file_is_not_restored_as_if_it_were_complete(store):
     must(store, write("/b/d/e/1"), write("/b/d/e/2", b"two"), c.Remove("/b/d", recursive=True))
-    must(store, c.PruneExpendable(candidates(store, limit=1)))
+    must(store, c.PruneExpendable(candidates(store, limit=1), chunk_grace_ms=0))
     store.assert_rejected(c.Undelete("/b/d"), Code.PRUNED)
     must(store, c.Undelete("/b/d/e/2", parents=True))
     assert store.read("/b/d/e/2") == b"two"

@@ -276,7 +276,7 @@ def _probe_expendable_history(store: MeteredStore) -> None:
     while store.rows("SELECT 1 FROM keeping_job"):
         store.add([c.Prune()])
     found = find_oldest_candidates(store.reader, None, 2 * store.size)
-    assert store.probe(c.PruneExpendable([found[0].version, found[-1].version])).pruned == 2
+    assert store.probe(c.PruneExpendable([found[0].version, found[-1].version], chunk_grace_ms=0)).pruned == 2
     holds = [c.ReadHold(path, found[1].version.revision) for path in ("/expendable", *found[1].version.paths)]
     store.probe(c.SetReadHolds(added=holds), "added")
     store.probe(c.SetReadHolds(released=holds), "released")
