@@ -6,7 +6,14 @@ import pytest
 
 from raftfs import AsyncClient, limits
 from raftfs.errors import InvalidRequest, NotFound, QuotaExceeded
-from tests.support.pruning import prune_old_versions
+from raftfs.testing import LocalCluster
+from tests.support.pruning import NO_PERIODIC_PRUNING, prune_old_versions
+
+
+@pytest.fixture(scope="module")
+def server_url():
+    with LocalCluster(nodes=1, **NO_PERIODIC_PRUNING) as cluster:
+        yield cluster.url
 
 
 async def tree_of(fs: AsyncClient, path: str) -> dict[str, object]:

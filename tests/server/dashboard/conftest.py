@@ -28,7 +28,8 @@ def browser(shared_browser: Browser) -> Iterator[Browser]:
 @pytest.fixture(scope="module")
 def cluster(shared_browser: Browser, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """One node, unless the module sets ``NODES``. Depends on the browser so that no cluster starts without Chromium."""
-    with run_cluster(nodes=getattr(request.module, "NODES", 1), auth=True) as cluster:
+    options = getattr(request.module, "NODE_OPTIONS", {})
+    with run_cluster(nodes=getattr(request.module, "NODES", 1), auth=True, **options) as cluster:
         yield cluster
 
 

@@ -19,10 +19,12 @@ from raftfs.testing import LocalCluster
 from tests.server.dashboard.browser import Browser
 from tests.server.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_events
 from tests.support.clusters import wait_until
-from tests.support.pruning import prune_old_versions
+from tests.support.pruning import NO_PERIODIC_PRUNING, prune_old_versions
 
 DELETED = ".deleted li"
 NOTE = "#version .diff-note"
+
+NODE_OPTIONS = NO_PERIODIC_PRUNING
 
 
 def deleted_names(browser: Browser) -> list[str]:

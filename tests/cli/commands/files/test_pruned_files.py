@@ -17,14 +17,14 @@ from raftfs.errors import Pruned
 from raftfs.testing import LocalCluster
 from raftfs_cli.terminal.exit_codes import FAILURE, NOT_FOUND, UNAVAILABLE
 from tests.cli.conftest import Raftfs
-from tests.support.pruning import prune_old_versions
+from tests.support.pruning import NO_PERIODIC_PRUNING, prune_old_versions
 
 OLD = {"a": b"old", "sub/z": b"old"}
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(nodes=1) as cluster:
+    with LocalCluster(nodes=1, **NO_PERIODIC_PRUNING) as cluster:
         yield cluster
 
 
