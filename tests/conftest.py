@@ -54,7 +54,8 @@ ALL_ON_DISK_DIRS = tuple(
 )
 # These create many nodes in `tmp_path`, and test nothing about the disk.
 TMP_PATH_IN_MEMORY_DIRS = tuple(
-    TESTS_ROOT / name for name in ("copying/replication", "system/recovery", "system/security", "system/upgrades")
+    TESTS_ROOT / name
+    for name in ("copying/replication", "system/recovery", "system/retention", "system/security", "system/upgrades")
 )
 
 # pytest shows the operands of a failed assertion only in test modules, and in these support modules with many checks.

@@ -40,6 +40,7 @@ class CountingRelay:
         self.received_bytes = 0
         self.puts: list[UploadPut] = []
         self._hold_at: int | None = None
+        self._held_starts: tuple[bytes, ...] = ()
         self._open = threading.Event()
         self._open.set()
         self.held = threading.Event()
@@ -58,6 +59,12 @@ class CountingRelay:
         self._open.clear()
         self._hold_at = self.sent_bytes + more_bytes
 
+    def hold_requests(self, *starts: bytes) -> None:
+        """Forward no request that begins with one of ``starts`` until ``resume``, and set ``held`` at the first."""
+        self.held.clear()
+        self._open.clear()
+        self._held_starts = starts
+
     def resume(self) -> None:
         self._hold_at = None
         self._open.set()
@@ -74,7 +81,8 @@ class CountingRelay:
             back.start()
             put = None
             while data := client.recv(_PIECE_BYTES):
-                if self._hold_at is not None and self.sent_bytes >= self._hold_at:
+                is_held_request = data.startswith(self._held_starts)
+                if is_held_request or (self._hold_at is not None and self.sent_bytes >= self._hold_at):
                     self.held.set()
                     self._open.wait()
                 if (head := _PUT.match(data)) is not None:
