@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 
@@ -10,6 +12,17 @@ def override(target: object, **replacements: object) -> None:
     for name, value in replacements.items():
         getattr(target, name)
         setattr(target, name, value)
+
+
+@contextmanager
+def overridden(target: object, **replacements: object) -> Iterator[None]:
+    """Like ``override``, for something that outlives a run, such as a module."""
+    originals = {name: getattr(target, name) for name in replacements}
+    override(target, **replacements)
+    try:
+        yield
+    finally:
+        override(target, **originals)
 
 
 class OverridingProxy:

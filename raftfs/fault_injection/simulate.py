@@ -5,6 +5,7 @@ Example arguments for ``python -m raftfs.fault_injection.simulate``:
     --seeds 100 --from 0      seeds 0 to 99; add --coverage to count each kind of fault
     --seed 7 --trace          one seed, with one line per event
     --seeds 100 --retention   every kind of command against locked versions and snapshots
+    --seeds 20 --shortage     long-lived readers, while expendable history is pruned on nearly full disks
     --seeds 400 --from 0 --plant "votes are forgotten"
 """
 
@@ -21,7 +22,9 @@ from functools import partial
 from raftfs.fault_injection.simulation import Report, Simulation, SimulationFailed
 from raftfs.fault_injection.simulation.coverage import format_coverage_table, sum_event_counts
 from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
-from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO
+from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO
+
+_SCENARIOS = {"retention": RETENTION_SCENARIO, "shortage": SHORTAGE_SCENARIO}
 
 Outcome = tuple[Report | SimulationFailed, float]
 """The result of one seed, and its CPU time in seconds."""
@@ -58,21 +61,23 @@ def main(arguments: list[str] | None = None) -> int:
 def _run_seeds(seeds: range, options: argparse.Namespace) -> Iterator[Outcome]:
     """Yield the outcomes in seed order, even if several processes run the seeds."""
     if options.jobs == 1:
-        yield from (_run_seed(seed, options.plant, retention=options.retention, trace=options.trace) for seed in seeds)
+        yield from (_run_seed(seed, options.plant, scenario=options.scenario, trace=options.trace) for seed in seeds)
         return
     with multiprocessing.get_context("spawn").Pool(options.jobs) as pool:
-        run = partial(_run_seed, plant=options.plant, retention=options.retention, trace=False)
+        run = partial(_run_seed, plant=options.plant, scenario=options.scenario, trace=False)
         yield from pool.imap(run, seeds, chunksize=4)
 
 
-def _run_seed(seed: int, plant: str | None, *, retention: bool, trace: bool) -> Outcome:
+def _run_seed(seed: int, plant: str | None, *, scenario: str, trace: bool) -> Outcome:
     started_s = time.process_time()
     outcome: Report | SimulationFailed
     try:
-        planted = (RETENTION_SCENARIO if retention else None) if plant is None else PLANTED_BUGS[plant].spec
+        planted = _SCENARIOS.get(scenario) if plant is None else PLANTED_BUGS[plant].spec
         outcome = Simulation(seed, plant=planted, trace=sys.stdout if trace else None).run()
     except SimulationFailed as failure:
-        outcome = SimulationFailed(failure.seed, failure.rule, failure.detail, plant, retention)
+        outcome = SimulationFailed(
+            failure.seed, failure.rule, failure.detail, plant, failure.retention, failure.shortage
+        )
     return outcome, time.process_time() - started_s
 
 
@@ -86,7 +91,11 @@ def _build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--jobs", type=int, default=1, help="processes (default 1)")
     parser.add_argument("--trace", action="store_true", help="write every event (of one job)")
     parser.add_argument("--coverage", action="store_true", help="say how often each kind of fault came")
-    parser.add_argument("--retention", action="store_true", help="attack locked versions and snapshots")
+    add_scenario = partial(
+        parser.add_mutually_exclusive_group().add_argument, action="store_const", dest="scenario", default=""
+    )
+    add_scenario("--retention", const="retention", help="attack locked versions and snapshots")
+    add_scenario("--shortage", const="shortage", help="keep reading old versions on nearly full disks")
     parser.add_argument("--plant", choices=sorted(PLANTED_BUGS), help="with this fault in the product")
     return parser
 

@@ -11,8 +11,9 @@ import random
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TextIO
 
@@ -31,6 +32,7 @@ from raftfs.fault_injection.simulation.environment.durable_names import SkipName
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import FLOW_WINDOW_BYTES, SimNetwork
 from raftfs.fault_injection.simulation.environment.node import EmptyChunkStore, FlowControlLimits, SimMachine, SimNode
+from raftfs.fault_injection.simulation.faults import shortage
 from raftfs.fault_injection.simulation.faults.chunk_loss import ChunkLossInjector
 from raftfs.fault_injection.simulation.faults.disk_rollback import DiskRollbackInjector
 from raftfs.fault_injection.simulation.faults.eviction_schedules import EvictionScenarios
@@ -106,14 +108,24 @@ class Report:
 
 class SimulationFailed(AssertionError):
     """A run violated the guarantee ``rule``. ``seed`` reproduces the run, and ``plant`` names any planted bug.
-    ``retention``: it was a run of ``RETENTION_SCENARIO``."""
+    ``retention`` and ``shortage``: it was a run of ``RETENTION_SCENARIO`` or ``SHORTAGE_SCENARIO``."""
 
-    def __init__(self, seed: int, rule: str, detail: str, plant: str | None = None, retention: bool = False) -> None:
-        super().__init__(seed, rule, detail, plant, retention)
+    def __init__(
+        self,
+        seed: int,
+        rule: str,
+        detail: str,
+        plant: str | None = None,
+        retention: bool = False,
+        shortage: bool = False,
+    ) -> None:
+        super().__init__(seed, rule, detail, plant, retention, shortage)
+        self.shortage = shortage
         self.seed, self.rule, self.detail, self.plant, self.retention = seed, rule, detail, plant, retention
 
     def __str__(self) -> str:
-        planted = " --retention" * self.retention if self.plant is None else f' --plant "{self.plant}"'
+        scenario = " --retention" * self.retention + " --shortage" * self.shortage
+        planted = scenario if self.plant is None else f' --plant "{self.plant}"'
         again = f"python -m raftfs.fault_injection.simulate --seed {self.seed} --trace{planted}"
         return f"seed {self.seed}: {self.detail}\nagain: {again}"
 
@@ -124,7 +136,7 @@ class BugSpec:
 
     The bug replaces the consensus ``components``, the ``roster`` or the chunk ``store``; or ``machine`` and ``service``
     patch each node's state machine and service; or syncs skip the files with the suffix ``forgets`` or the names that
-    ``forgets_names`` selects; or clients omit their ``idempotency_keys``.
+    ``forgets_names`` selects; or clients omit their ``idempotency_keys``; or ``modules`` patches the code of all nodes.
 
     The other fields define the scenario. ``harm`` names the fault kinds (methods of ``FaultScheduler``), ``changes``
     the membership changes (methods of ``MembershipOperator``), and ``single_fault`` and ``script`` the final scenario
@@ -132,7 +144,7 @@ class BugSpec:
     limits the entry bytes per message, and ``grace_s`` is the grace period of unreferenced chunks. The flags enable
     workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``witness`` a witness in it,
     ``rollbacks`` disk rollbacks. ``retains`` replaces all clients with ones that attack locked versions and
-    snapshots.
+    snapshots. ``shortage`` ends the run with ``ShortageScenario``.
     """
 
     components: MemberComponents = field(default_factory=MemberComponents)
@@ -162,9 +174,12 @@ class BugSpec:
     grace_s: float | None = None
     fills_disks: bool = False
     retains: bool = False
+    shortage: bool = False
+    modules: Callable[[], AbstractContextManager[None]] = nullcontext
 
 
 RETENTION_SCENARIO: Final = BugSpec(retains=True, uploads=True, nodes=3)
+SHORTAGE_SCENARIO: Final = BugSpec(shortage=True, nodes=3, harm=shortage.FAULT_KINDS)
 
 
 class Simulation:
@@ -228,6 +243,7 @@ class Simulation:
             self._loop = stack.enter_context(_virtual_time_loop())
             stack.enter_context(patch_engine_clock(self._loop.time))
             stack.enter_context(fsync.simulated(SimKernel()))
+            stack.enter_context(self._plant.modules())
             if self._trace_file is None:
                 stack.enter_context(_logging_disabled())
             self._build_cluster(root := Path(stack.enter_context(_tmpfs_directory())))
@@ -246,11 +262,12 @@ class Simulation:
         return self._build_report()
 
     def _to_simulation_failure(self, error: BaseException) -> BaseException:
+        failure = partial(SimulationFailed, self.seed, retention=self._plant.retains, shortage=self._plant.shortage)
         if isinstance(error, Violation):
-            return SimulationFailed(self.seed, error.rule, str(error), retention=self._plant.retains)
+            return failure(error.rule, str(error))
         if isinstance(error, Exception):
             detail = f"{type(error).__name__}: {error}"
-            return SimulationFailed(self.seed, "the code does not raise", detail, retention=self._plant.retains)
+            return failure("the code does not raise", detail)
         return error
 
     def _new_rng(self) -> random.Random:
@@ -268,7 +285,8 @@ class Simulation:
             rng.choice(_LOG_SIZES),
             FlowControlLimits(self._plant.append_bytes or rng.choice(_APPEND_BYTES_CHOICES), FLOW_WINDOW_BYTES),
         )
-        self._network.in_flight_bytes_max = 3 * FLOW_WINDOW_BYTES + self._has_large_files * APPENDED_BYTES_MAX
+        has_chunks = self._has_large_files or self._plant.shortage
+        self._network.in_flight_bytes_max = 3 * FLOW_WINDOW_BYTES + has_chunks * APPENDED_BYTES_MAX
         parts = _with_simulated_journal(self._plant.components)
 
         def create_node(name: str, members: list[MemberConfig], rng: random.Random) -> SimNode:
@@ -278,7 +296,7 @@ class Simulation:
                 self._create_node_config(name, root / name, members), machine, self._network, self._oracle, parts,
                 sizes, flows, self._trace, roster=self._plant.roster, checks_uuids=self._reconfigures,
                 patch_state=self._plant.machine, patch_service=self._plant.service,
-                store=self._plant.store if self._has_large_files else EmptyChunkStore,
+                store=self._plant.store if has_chunks else EmptyChunkStore,
             )  # fmt: skip
 
         for name in self._names:
@@ -300,7 +318,7 @@ class Simulation:
             loop, self._nodes, self._network, self._new_rng(), _RAFT_TIMES, self._trace
         )
         self._fault_phase_s = rng.uniform(*_FAULT_PHASE_S)
-        if self._plant.script is not None:
+        if self._plant.script is not None or self._plant.shortage:
             self._fault_phase_s = 0.0
         elif self._plant.retains:
             self._fault_phase_s = _RETENTION_FAULT_PHASE_S
@@ -324,6 +342,8 @@ class Simulation:
             backfill_period_s=_BACKFILL_PERIOD_S if self._reconfigures or self._has_large_files else 30.0,
             collect_period_s=_PRUNING_PERIOD_S if self._prunes_history else COLLECT_PERIOD_S_DEFAULT,
         )
+        if self._plant.shortage:
+            return settings.model_copy(update=shortage.NODE_SETTINGS)
         if not self._has_large_files:
             return settings.model_copy(update={"chunk_grace_s": _WIPING_GRACE_S}) if self._erases_data else settings
         grace_s = self._plant.grace_s or random.Random(f"raftfs grace {self.seed}").choice(_CHUNK_GRACE_CHOICES_S)
@@ -345,13 +365,11 @@ class Simulation:
             kinds += [(f"attacker{number + 1}", RetentionClient) for number in range(6)]
         elif self._has_large_files:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
-        return [
-            kind(
-                name, self._loop, self._nodes, self._oracle, self._client_net,
-                random.Random(f"raftfs {name} {self.seed}"), self._trace, large if kind is UploadingClient else paths,
-            )
-            for name, kind in kinds
-        ]  # fmt: skip
+        return [self._create_client(kind, name, large if kind is UploadingClient else paths) for name, kind in kinds]
+
+    def _create_client(self, kind: type[shortage.Client], name: str, paths: list[str]) -> shortage.Client:
+        rng = random.Random(f"raftfs {name} {self.seed}")
+        return kind(name, self._loop, self._nodes, self._oracle, self._client_net, rng, self._trace, paths)
 
     async def _run_phases(self) -> None:
         for node in self._nodes.values():
@@ -425,11 +443,16 @@ class Simulation:
         await self._run_healthy_cluster_scenario(serving)
 
     async def _run_healthy_cluster_scenario(self, serving: Sequence[SimNode]) -> None:
-        """After the faults end, run the leader stability check, the full disk scenario or a single-fault scenario."""
+        """After the faults end, run the leader stability check, a disk space scenario or a single-fault scenario."""
         if self._placement is not None and self._has_witness:
             await self._placement.await_data_node_as_leader(serving)
         if self._membership is not None or self._has_witness:
             await self._single_faults.check_leader_is_stable(serving)
+        elif self._plant.shortage:
+            faults = self._fault_scheduler
+            await shortage.ShortageScenario(
+                self._nodes, self._oracle, faults, self._new_rng(), self._create_client
+            ).run()
         elif self._fills_disks:
             rng = random.Random(f"raftfs operator of full disks {self.seed}")
             await FullDiskScenario(self._loop, self._nodes, self._network, rng, self._trace).run()

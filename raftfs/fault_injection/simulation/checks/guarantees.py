@@ -30,6 +30,7 @@ from raftfs.server.state.commands import (
     CommitFile,
     Envelope,
     Forget,
+    PruneExpendable,
     Remove,
     Result,
     Transaction,
@@ -84,6 +85,7 @@ class Oracle:
     """Maps path and revision to content, for all versions that have not been deleted from history."""
     timeline: dict[str, list[tuple[int, bytes | None]]] = field(default_factory=lambda: defaultdict(list))
     """Maps each path to its (revision, content) after each change, in order. A content of None means no file."""
+    pruned_for_space_until: int = 0  # the revision that the pruning of expendable history has reached
     cluster_time: ClusterTimeChecker = field(init=False)
     large_files: LargeFileModel = field(default_factory=LargeFileModel)
     expiry: ExpiryChecker = field(default_factory=ExpiryChecker)
@@ -230,6 +232,8 @@ class Oracle:
         if result.replayed or result.code not in _SUCCESS_CODES:
             return
         command = envelope.command
+        if isinstance(command, PruneExpendable) and result.pruned:
+            self.pruned_for_space_until = max(self.pruned_for_space_until, *(one.until for one in command.versions))
         if (changed := self.large_files.apply_command(command, envelope.key or "")) is not None:
             path, content = changed
             self.applied_at[envelope.key or ""].append(index)

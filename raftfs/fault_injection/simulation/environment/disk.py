@@ -44,6 +44,8 @@ class SimDisk:
         self.full = False
         self.capacity_bytes: int | None = None
         """The space available to the state, the log and the reserve; None means unlimited."""
+        self.fixed_space: tuple[int, int] | None = None
+        """The free and total bytes of a disk on which another program makes up for every change."""
         self.reserve_bytes = self.reserved_bytes = 0  # the reserve's configured size and its current size
         self.fail_next_sync = False
         self.syncs_until_crash: int | None = None
@@ -201,6 +203,8 @@ class SimVolume(Volume):
 
     def free_and_total_bytes(self, folder: Path) -> tuple[int, int]:
         disk = self._disk
+        if disk.fixed_space is not None:
+            return disk.fixed_space
         if disk.capacity_bytes is None:
             return disk.free_bytes(), _UNLIMITED_DISK_BYTES
         return disk.free_bytes() * DISK_SIZE_SCALE, disk.capacity_bytes * DISK_SIZE_SCALE

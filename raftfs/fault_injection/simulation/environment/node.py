@@ -19,6 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final, Literal, Protocol
 
+from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.disk.space import Space
 from raftfs.config import MemberConfig, NodeConfig
@@ -321,6 +322,13 @@ class SimNode:
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space
         space.reserve_bytes = reserve_bytes * DISK_SIZE_SCALE
+        space.measure()
+
+    def keep_disk_at(self, free_bytes: int, total_bytes: int) -> None:
+        """Give this running node a smaller disk, whose free space never changes."""
+        self.machine.disk.fixed_space = (free_bytes, total_bytes)
+        space = self.service.context.space
+        space.reserve_bytes = total_bytes * limits.RESERVE_DISK_PERCENTS // 100
         space.measure()
 
     def start(self) -> None:

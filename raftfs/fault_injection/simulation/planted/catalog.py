@@ -19,8 +19,14 @@ from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
 from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
 from raftfs.fault_injection.simulation.faults import full_disks
-from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults, lifecycle_faults, retention_faults
-from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, BugSpec
+from raftfs.fault_injection.simulation.planted import (
+    chunk_faults,
+    eviction_faults,
+    lifecycle_faults,
+    protection_faults,
+    retention_faults,
+)
+from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO, BugSpec
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
 from raftfs.server.consensus.core.elections import ElectionTimer
@@ -370,7 +376,7 @@ class PlantedBugCase:
         return replace(
             self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names,
             idempotency_keys=True, roster=defaults.roster, machine=defaults.machine, store=defaults.store,
-            service=defaults.service,
+            service=defaults.service, modules=defaults.modules,
         )  # fmt: skip
 
 
@@ -505,6 +511,12 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     ),
     "full disks: only the leader reclaims space": PlantedBugCase(
         BugSpec(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
+    ),
+    "shortage: the read window is ignored": PlantedBugCase(
+        replace(SHORTAGE_SCENARIO, modules=protection_faults.ignore_read_window), 5
+    ),
+    "shortage: holds are ignored": PlantedBugCase(
+        replace(SHORTAGE_SCENARIO, modules=protection_faults.ignore_read_holds), 5
     ),
     "retention: Forget ignores locks": _retention_bug(retention_faults.forget_locked_versions),
     "retention: a lock has no reference": _retention_bug(retention_faults.omit_content_reference),

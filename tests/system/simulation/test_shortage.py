@@ -1,0 +1,16 @@
+"""On nearly full disks, expendable history is pruned, but never under a reader."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.fault_injection.simulation.simulation import SHORTAGE_SCENARIO
+from raftfs.testing import Simulation
+from tests.support.stages import quick_first
+
+
+@pytest.mark.parametrize("seed", quick_first(1, range(6)))
+def test_long_reads_survive_the_pruning_of_expendable_history(seed: int) -> None:
+    seen = Simulation(seed, plant=SHORTAGE_SCENARIO).run().seen  # which fails unless history is pruned for space
+    assert seen["shortage: read in the window"]
+    assert seen["shortage: held read behind pruning"]
