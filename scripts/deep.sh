@@ -61,7 +61,9 @@ mounts() {
 
 interfaces() { # the model checker across all interfaces, and the bugs of an earlier release that it must find
     [ -c /dev/fuse ] || modprobe fuse
-    "$bin/python" -m tests.system.interfaces --minutes 60 && "$bin/python" -m pytest -m deep tests/system/interfaces
+    "$bin/python" -m tests.system.interfaces --minutes 60 &&
+        "$bin/python" -m tests.system.interfaces --minutes 15 --shortage &&
+        "$bin/python" -m pytest -m deep tests/system/interfaces
 }
 
 aging() { # a simulated year, and leaks that its verdict must find

@@ -12,10 +12,14 @@ import tempfile
 import time
 from pathlib import Path
 
+from raftfs import limits
+from tests.support.next_release import build_release
 from tests.system.interfaces.faults import FAULT_KINDS
 from tests.system.interfaces.generation import Mix
 from tests.system.interfaces.operations import OPERATIONS
+from tests.system.interfaces.other_code import run_checker
 from tests.system.interfaces.search import CACHE_USES, LOCAL_READS, SHRINK_S, Report, replay, search
+from tests.system.interfaces.shortage import SHORT_WINDOW, WINDOW_S, shortage_mix
 
 _STEPS_PER_CACHE_USE = 2000  # it takes two reads of a large file through mounts
 
@@ -34,6 +38,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--faults", nargs="*", default=FAULT_KINDS, choices=FAULT_KINDS)
     parser.add_argument("--fault-rate", type=float, default=Mix.fault_rate, help="the share of steps with a fault")
     parser.add_argument("--faulted", nargs="+", default=(), choices=sorted(OPERATIONS), metavar="OPERATION")
+    parser.add_argument("--shortage", action="store_true", help="a nearly full disk and long readers instead of faults")
+    parser.add_argument("--steps", type=int, default=sys.maxsize, help="stop after this many, even if time is left")
     parser.add_argument("--shrink-seconds", type=float, default=SHRINK_S)
     return parser.parse_args()
 
@@ -48,14 +54,23 @@ def _find_unused_paths(report: Report, mix: Mix) -> list[str]:
 
 def main() -> int:
     arguments = parse_arguments()
+    if arguments.shortage and limits.HISTORY_READ_S != WINDOW_S:
+        with tempfile.TemporaryDirectory(prefix="interfaces-code-") as folder:
+            return run_checker(build_release(Path(folder), SHORT_WINDOW), *sys.argv[1:])
     if arguments.replay:
-        failure = replay(arguments.replay)
+        failure = replay(arguments.replay, nearly_full=arguments.shortage)
         print(failure or "no difference")
         return 0 if failure is None else 1
     print(f"seed {arguments.seed}", flush=True)
     mix = Mix(arguments.only, arguments.sizes, arguments.faults, arguments.fault_rate, arguments.faulted)
+    if arguments.shortage:
+        mix = shortage_mix(mix)
     deadline = time.monotonic() + 60 * arguments.minutes
-    report = search(arguments.seed, mix, lambda _: time.monotonic() >= deadline, arguments.shrink_seconds)
+
+    def is_done(report: Report) -> bool:
+        return report.steps >= arguments.steps or time.monotonic() >= deadline
+
+    report = search(arguments.seed, mix, is_done, arguments.shrink_seconds, nearly_full=arguments.shortage)
     print(", ".join(f"{name} {count}" for name, count in sorted(report.counts.items())))
     print(f"{report.episodes} episodes, {report.steps} steps")
     if report.failure is None:
@@ -64,7 +79,8 @@ def main() -> int:
         return 1 if unused else 0
     file = arguments.save or Path(tempfile.gettempdir()) / f"interfaces-{arguments.seed}.json"
     report.failure.save(file)
-    print(f"{report.failure}\nto repeat it: python -m tests.system.interfaces --replay {file}")
+    mode = " --shortage" if arguments.shortage else ""
+    print(f"{report.failure}\nto repeat it: python -m tests.system.interfaces{mode} --replay {file}")
     return 1
 
 

@@ -21,7 +21,7 @@ import boto3
 import urllib3
 from botocore.config import Config
 
-from raftfs import Client, LocalCluster
+from raftfs import Client, LocalCluster, limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
@@ -29,6 +29,7 @@ from tests.interfaces.mount.conftest import MountProcess
 from tests.interfaces.mount.model_checking.shared_cache import SharedCache, shared_cache
 from tests.support.clusters import FAST_HOUSEKEEPING, SMALL_RESERVE_BYTES, wait_until
 from tests.support.processes import background_process
+from tests.system.interfaces.nearly_full_disk import nearly_full_disk
 
 PATIENT_S = 120.0
 """The timeout of clients and gateways in a step without a fault. Reaching it is a difference."""
@@ -61,6 +62,7 @@ class Deployment:
     command_server: subprocess.Popen[str]
     scratch: Path
     cache: SharedCache | None = None
+    is_nearly_full: bool = False
 
     def has_local_reads(self) -> bool:
         """Return True if a node has counted a local read since it started."""
@@ -76,14 +78,18 @@ class Deployment:
 
 
 @contextmanager
-def deploy() -> Iterator[Deployment]:
+def deploy(*, nearly_full: bool = False) -> Iterator[Deployment]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="interfaces-")))
         # Upload records and unsaved files are kept apart from those of the user.
         stack.enter_context(_variable("XDG_STATE_HOME", str(folder / "state")))
         stack.enter_context(_variable("RAFTFS_WORKERS", str(WORKERS)))
         command_server = stack.enter_context(start_command_server())
-        cluster = LocalCluster(3, folder / "cluster", reserve_bytes=SMALL_RESERVE_BYTES, **FAST_HOUSEKEEPING)
+        settings = dict(FAST_HOUSEKEEPING)
+        if nearly_full:
+            stack.enter_context(nearly_full_disk(folder / "disk"))
+            settings["chunk_grace_s"] = limits.HISTORY_READ_S  # the least that never shortens the read window
+        cluster = LocalCluster(3, folder / "disk" / "cluster", reserve_bytes=SMALL_RESERVE_BYTES, **settings)
         stack.enter_context(cluster)
         fs = stack.enter_context(cluster.client(deadline_s=PATIENT_S))
         wait_until("the newest data format", lambda: fs.cluster_status().format == FORMAT_VERSION)
@@ -103,7 +109,7 @@ def deploy() -> Iterator[Deployment]:
         for clients in (patient, impatient):
             wait_ready(http, f"{clients.s3.meta.endpoint_url}/readyz")
             wait_ready(http, f"{clients.webdav_url}/?readyz")
-        yield Deployment(cluster, patient, impatient, http, mounts, command_server, folder, cache)
+        yield Deployment(cluster, patient, impatient, http, mounts, command_server, folder, cache, nearly_full)
 
 
 @contextmanager

@@ -14,6 +14,7 @@ from tests.system.interfaces.deployment import Deployment, deploy
 from tests.system.interfaces.episode import Episode
 from tests.system.interfaces.generation import Generator, Mix
 from tests.system.interfaces.outcomes import Difference
+from tests.system.interfaces.shortage import ShortageEpisode
 from tests.system.interfaces.shrinking import shrink
 from tests.system.interfaces.steps import Step
 
@@ -52,7 +53,9 @@ class Report:
         return Report(self.episodes + 1, self.steps + len(episode.steps), self.counts + episode.counts)
 
 
-def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: float = SHRINK_S) -> Report:
+def search(
+    seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: float = SHRINK_S, *, nearly_full: bool = False
+) -> Report:
     generator = Generator(seed, mix)
     report = Report()
 
@@ -68,9 +71,9 @@ def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: flo
                 return
 
     while True:
-        with deploy() as deployment:
+        with deploy(nearly_full=nearly_full) as deployment:
             for _ in range(_EPISODES_PER_DEPLOYMENT):
-                episode = Episode(deployment)
+                episode = _create_episode(deployment)
                 difference = episode.run(steps_until_done(deployment, episode))
                 report = report.including(episode)
                 if difference is not None:
@@ -82,14 +85,18 @@ def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: flo
         print(f"{report.episodes} episodes, {report.steps} steps", flush=True)
 
 
-def replay(file: Path) -> Failure | None:
+def replay(file: Path, *, nearly_full: bool = False) -> Failure | None:
     steps = [Step.from_json(step) for step in json.loads(file.read_text())["steps"]]
-    with deploy() as deployment:
+    with deploy(nearly_full=nearly_full) as deployment:
         return _run(deployment, steps)
 
 
+def _create_episode(deployment: Deployment) -> Episode:
+    return ShortageEpisode(deployment) if deployment.is_nearly_full else Episode(deployment)
+
+
 def _run(deployment: Deployment, steps: list[Step]) -> Failure | None:
-    episode = Episode(deployment)
+    episode = _create_episode(deployment)
     difference = episode.run(steps)
     return None if difference is None else Failure(difference, episode.steps)
 

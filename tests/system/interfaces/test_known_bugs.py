@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,7 +11,7 @@ import pytest
 from tests.interfaces.mount.conftest import skip_unless_mountable
 from tests.support.next_release import Release
 from tests.support.releases import extract_release
-from tests.support.repository import ROOT
+from tests.system.interfaces.other_code import run_checker
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(1800)]
 
@@ -71,13 +68,6 @@ BUGS = {
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     skip_unless_mountable()
     return extract_release(_FORMAT_OF_0_2_0, tmp_path_factory.mktemp("release"))
-
-
-def run_checker(release: Release, *arguments: str | Path) -> int:
-    """Run this checker with the library, the command and the servers of ``release``."""
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(release.folder), str(ROOT)])}
-    command = [sys.executable, "-m", "tests.system.interfaces", *arguments]
-    return subprocess.run(command, env=environment, cwd=release.folder, check=False).returncode
 
 
 @pytest.mark.parametrize("name", BUGS)
