@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import random
 import time
 from collections.abc import Iterable
@@ -32,7 +31,6 @@ SHORT_WINDOW: SourceEdit = ("limits.py", "HISTORY_READ_S: Final = 300", f"HISTOR
 PRUNED_IN_WINDOW = "pruned within the read window"
 PRUNED_UNDER_HOLD = "pruned under a hold"
 
-_HOLDING_INTERFACES = ("library", *HTTP_INTERFACES)
 _CHANGING_INTERFACES = ("library", "s3", "webdav", *MOUNTS)
 _LARGE_BYTES = 24 * MIB  # more than read-ahead and socket buffers take
 _STEPS_PER_READER = 4
@@ -52,7 +50,6 @@ class _Reader:
     path: str
     file: IO[bytes]
     content: bytes
-    protected_until_s: float  # infinite with a hold
 
 
 class ShortageEpisode(Episode):
@@ -71,7 +68,7 @@ class ShortageEpisode(Episode):
                 self._end_versions_under_readers()
                 self._await_pruning()
                 time.sleep(WINDOW_S + 3)  # a download notices a pruned version only when its chunks are collected
-                self._finish_readers(until_s=math.inf)
+                self._finish_readers()
         finally:
             self._fs.remove(self._library.root, recursive=True)
 
@@ -83,13 +80,12 @@ class ShortageEpisode(Episode):
         return super()._run_step(step)
 
     def _open(self, via: str, path: str, content: bytes) -> None:
-        until_s = math.inf if via in _HOLDING_INTERFACES else time.monotonic() + WINDOW_S
         if via in HTTP_INTERFACES:
             url = self._patient[via].url("GET", path)
             file = expect_status(self._deployment.http.request("GET", url, preload_content=False), 200)
         else:
             file = self._patient[via].open(path)
-        self._readers.append(_Reader(via, path, self._open_files.enter_context(file), content, until_s))
+        self._readers.append(_Reader(via, path, self._open_files.enter_context(file), content))
 
     def _end_versions_under_readers(self) -> None:
         """Open a large file through each interface, and replace or delete it."""
@@ -117,7 +113,6 @@ class ShortageEpisode(Episode):
         ended_s = time.monotonic()
         self._library.write("unheld", b"replaced")
         while time.monotonic() < ended_s + 2 * PATIENT_S:
-            self._finish_readers(until_s=time.monotonic() + WINDOW_S / 3)
             try:
                 found = self._fs.stat(self._library.absolute("unheld"), revision=revision)
             except Pruned:
@@ -130,17 +125,12 @@ class ShortageEpisode(Episode):
             time.sleep(_POLL_S)
         raise Difference("not pruned", "the bucket keeps its history despite the shortage")
 
-    def _finish_readers(self, until_s: float) -> None:
-        """Read the files whose protection ends by that time."""
-        for reader in [one for one in self._readers if one.protected_until_s <= until_s]:
-            self._readers.remove(reader)
+    def _finish_readers(self) -> None:
+        for reader in self._readers:
             what = f"{reader.path}, open through {reader.via},"
             try:
                 found = reader.file.read()
             except (OSError, RaftfsError, HTTPError) as error:
-                if time.monotonic() < reader.protected_until_s - 1:
-                    kind = PRUNED_UNDER_HOLD if reader.via in _HOLDING_INTERFACES else PRUNED_IN_WINDOW
-                    raise Difference(kind, f"{what} fails with {error!r}") from error
-            else:
-                expect_content(what, found, reader.content)
-                self.counts[f"long read:{reader.via}"] += 1
+                raise Difference(PRUNED_UNDER_HOLD, f"{what} fails with {error!r}") from error
+            expect_content(what, found, reader.content)
+            self.counts[f"long read:{reader.via}"] += 1

@@ -18,15 +18,13 @@ from tests.system.interfaces.shortage import PRUNED_IN_WINDOW, PRUNED_UNDER_HOLD
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 
 
-def _ignore(protection: str) -> SourceEdit:
-    change = f"RESPECTED[Deletion.EXPENDABLE][Protection.{protection}] = NEVER"
-    return "server/state/history/protection.py", "class Protections:", f"{change}\nclass Protections:"
-
-
-_NOMINATE_AT_ONCE = ("server/service/garbage_collection/expendable_history.py", " - window_s * 1000", "")
-PLANTED = {
-    PRUNED_IN_WINDOW: (_ignore("READ_WINDOW"), _NOMINATE_AT_ONCE),
-    PRUNED_UNDER_HOLD: (_ignore("READ_HOLD"),),
+_IGNORE_WINDOW = "RESPECTED[Deletion.EXPENDABLE][Protection.READ_WINDOW] = NEVER"
+PLANTED: dict[str, list[SourceEdit]] = {
+    PRUNED_IN_WINDOW: [
+        ("server/service/garbage_collection/expendable_history.py", " - window_s * 1000", ""),
+        ("server/state/history/protection.py", "class Protections:", f"{_IGNORE_WINDOW}\nclass Protections:"),
+    ],
+    PRUNED_UNDER_HOLD: [("server/state/history/holding.py", "self._add(hold)", "pass")],
 }
 
 

@@ -18,6 +18,7 @@ from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
 from raftfs.fault_injection.simulation.workloads.client import SimClient
 from raftfs.fault_injection.simulation.workloads.long_reads import FILES, LongReader, RewritingClient
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 Client = TypeVar("Client", bound=SimClient)
 
@@ -77,6 +78,7 @@ class ShortageScenario:
         for task in self._tasks:
             task.cancel()
         await asyncio.wait(self._tasks)
+        await self._await_release_of_holds()
 
     def _start(self, work: Callable[[], Awaitable[None]], after_s: float = 0) -> asyncio.Task[None]:
         async def report_failure() -> None:
@@ -98,6 +100,13 @@ class ShortageScenario:
             calm_s = self._rng.uniform(*_CALM_S)
             await asyncio.sleep(min(calm_s, duration_s))
             duration_s -= _BURST_S + calm_s
+
+    async def _await_release_of_holds(self) -> None:
+        for _ in range(_LIVENESS_TIMEOUT_S):
+            await asyncio.sleep(1)
+            if not any(node.service.reader.run_query(load_read_holds) for node in self._nodes if node.up):
+                return
+        raise Violation("holds end", f"a hold remains {_LIVENESS_TIMEOUT_S} s after its last renewal")
 
     async def _await_pruning(self) -> None:
         """Pruning must still make progress, although the oldest versions are held."""

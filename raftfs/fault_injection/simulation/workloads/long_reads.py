@@ -126,8 +126,8 @@ class LongReader(SimClient):
 
         async def renew(service: Service) -> None:
             with suppress(Pruned, NotFound):  # the next read reports it
-                await service.files.stat(tree.path, ReadOptions(revision=tree.revision, timeout_s=_ATTEMPT_S))
-                service.files.hold_open_file(tree.path, tree.revision)
+                stat, _ = await service.files.stat(tree.path, ReadOptions(revision=tree.revision, timeout_s=_ATTEMPT_S))
+                service.files.hold_open_entry(stat, tree.revision)
 
         timeout_s = limits.HOLD_GRACE_S - limits.OPEN_FILE_RENEWAL_S - _ATTEMPT_S
         with suppress(RaftfsError):
