@@ -16,6 +16,7 @@ from raftfs.server.state.commands import Person
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
@@ -28,7 +29,7 @@ from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 from raftfs.server.state.tables.steady_time import is_anything_locked
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
-from raftfs.server.state.version_tables.read_holds import load_read_holds, load_snapshots
+from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.system.simulation.work_bounds.large_state import CHUNK_BYTES, digest, lease
 from tests.system.simulation.work_bounds.metered_store import MeteredStore
 
