@@ -7,6 +7,7 @@ docstrings of the keys are the configuration reference.
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -90,9 +91,12 @@ class ConfigModel(BaseModel):
         return type(self)(**{name: getattr(copy, name) for name in copy.model_fields_set})
 
     @classmethod
-    def load(cls, path: Path, **overrides: Any) -> Self:
+    def load(cls, path: str | os.PathLike[str], **overrides: Any) -> Self:
         """Read a TOML file; ``overrides`` that are not None replace its keys. Raises ConfigError, which names the file,
         the key and the problem."""
+        if not isinstance(path, str | os.PathLike):
+            raise TypeError(f"path must be a str or a path, not {type(path).__name__}")
+        path = Path(path)
         try:
             values = toml_files.read(path)
         except OSError as error:
@@ -388,7 +392,8 @@ class NodeConfig(PublicConfig):
     auto_switch: bool = True
     """When this node is the leader, switch to a newer data format as soon as all members support it."""
     log_level: LogLevel = "INFO"
-    """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive)."""
+    """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive). If omitted, an embedded node uses the application's
+    level."""
     formed_marker: _Path | None = None
     """A file outside `data_dir` that you create once the cluster has formed. If it exists at startup, a node without
     data never forms a new cluster, even if all members have lost their data; it waits to be added or replaced."""

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from raftfs import config_warnings
 from raftfs.errors import InvalidRequest
-from raftfs_cli.process import config_warnings
 from raftfs_cli.process.startup import gc_paused
 
 if TYPE_CHECKING:

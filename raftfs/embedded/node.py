@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import os
 import time
 from collections.abc import Coroutine, Iterator
-from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, Generic, cast, overload
+from contextlib import ExitStack, contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, Unpack, cast, overload
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Client
 from raftfs.client.connections import Connection
+from raftfs.client.options import StrPath
 from raftfs.config import NodeConfig
+from raftfs.config_warnings import find_node_warnings
+from raftfs.embedded.log_level import apply_log_level
 from raftfs.embedded.supervisor import NodeProcess
 from raftfs.errors import ConfigError, DeadlineExceeded, Unavailable
 from raftfs.server.node_status import NodeStatus
@@ -24,17 +28,37 @@ if TYPE_CHECKING:
     from raftfs.embedded.in_process import InProcessNode
     from raftfs.server.service.service import Service
 
-    C = TypeVar("C", default=Any)  # the type of client, which the kind of block determines
+    # The type of client, which the kind of block determines.
+    C_co = TypeVar("C_co", covariant=True, default=Client | AsyncClient)
 else:
     from typing import TypeVar
 
-    C = TypeVar("C")
+    C_co = TypeVar("C_co", covariant=True)
+
+log = logging.getLogger(__name__)
 
 _READY_POLL_S: Final = 0.05
 
 
-class Node(Generic[C]):
-    """Runs a node for the duration of a block: ``with Node(config) as node, node.client() as fs: ...``.
+class ClientOptions(TypedDict, total=False):
+    """The keyword arguments of ``Client``, except for those that select the cluster."""
+
+    deadline_s: float
+    attempt_s: float
+    connect_s: float
+    ca: StrPath | None
+    cert: StrPath | None
+    key: StrPath | None
+    token: str | None
+    direct: bool
+    jwt: str | None
+
+
+class Node(Generic[C_co]):
+    """Runs a node for the duration of a block: ``with Node("node.toml") as node, node.client() as fs: ...``.
+
+    ``config`` is the path of the file that ``raftfs node run`` reads, or a ``NodeConfig``. The file is read at once,
+    which raises ConfigError if it is invalid. ``id`` overrides its key of that name, so that members can share a file.
 
     ``with`` runs it in a child process, which the application cannot stall, and which never outlives the application.
     ``async with`` runs it on the current event loop; ``wait`` and ``wait_ready`` must then be awaited.
@@ -47,13 +71,23 @@ class Node(Generic[C]):
     other requests as unavailable.
     """
 
-    def __init__(self, config: NodeConfig, *, probe_delay_s: float = limits.LOADING_LISTEN_DELAY_S) -> None:
-        self.config = config
+    def __init__(
+        self,
+        config: NodeConfig | StrPath,
+        *,
+        id: str | None = None,
+        probe_delay_s: float = limits.LOADING_LISTEN_DELAY_S,
+    ) -> None:
+        if not isinstance(probe_delay_s, int | float):
+            raise TypeError(f"probe_delay_s must be a number of seconds, not {type(probe_delay_s).__name__}")
+        config = _load_config(config, id)
+        self.config: NodeConfig = config
         self._probe_delay_s = probe_delay_s
         self._ca = None if config.client_tls is None else os.path.abspath(config.client_tls.ca)
         self._run: NodeProcess | InProcessNode | None = None  # the current or last one
         self._is_entered = False
         self._owner_pid: int | None = None
+        self._on_exit = ExitStack()
 
     def __repr__(self) -> str:
         return f"<Node {self.config.id} of {self.config.cluster_id}, {self.url}>"
@@ -66,8 +100,8 @@ class Node(Generic[C]):
 
     def __exit__(self, *_: object) -> None:
         assert isinstance(self._run, NodeProcess)
-        self._is_entered = False
-        self._run.stop()
+        with self._on_exit:
+            self._run.stop()
 
     async def __aenter__(self) -> Node[AsyncClient]:
         from raftfs.embedded.in_process import InProcessNode  # other applications and their workers need no server code
@@ -78,9 +112,9 @@ class Node(Generic[C]):
         return cast("Node[AsyncClient]", self)
 
     async def __aexit__(self, *_: object) -> None:
-        self._is_entered = False
-        if self._on_loop is not None:
-            await self._on_loop.stop()
+        with self._on_exit:
+            if self._on_loop is not None:
+                await self._on_loop.stop()
 
     @property
     def url(self) -> str:
@@ -99,18 +133,25 @@ class Node(Generic[C]):
             raise AttributeError("only a node in an `async with` block has its service in this process")
         return self._on_loop.service
 
-    def client(self, **options: Any) -> C:
+    @overload
+    def client(self: Node[AsyncClient], **options: Unpack[ClientOptions]) -> AsyncClient: ...  # type: ignore[overload-overlap]
+
+    @overload
+    def client(self, **options: Unpack[ClientOptions]) -> Client: ...
+
+    def client(self, **options: Unpack[ClientOptions]) -> Client | AsyncClient:
         """Return a new client that knows the members and the CA, and fails over. It is an ``AsyncClient`` if this
         process entered the node with ``async with``, and otherwise a ``Client``. The node need not have been entered.
 
         ``options`` are the keyword arguments of ``Client``, such as ``token``. The client uses neither the node's
-        certificate nor credentials from the environment.
+        certificate nor credentials from the environment. Type checkers infer ``AsyncClient`` only for the target of
+        ``async with ... as``; elsewhere, use ``async_client``.
         """
         if self._on_loop is not None:
-            return cast("C", self.async_client(**options))
-        return cast("C", Client(None, connection=self._connection(), **options))
+            return self.async_client(**options)
+        return Client(None, connection=self._connection(), **options)
 
-    def async_client(self, **options: Any) -> AsyncClient:
+    def async_client(self, **options: Unpack[ClientOptions]) -> AsyncClient:
         """Like ``client``, but always return an ``AsyncClient``."""
         return AsyncClient(None, connection=self._connection(), **options)
 
@@ -139,6 +180,9 @@ class Node(Generic[C]):
     @overload
     def wait(self: Node[Client]) -> None: ...
 
+    @overload
+    def wait(self) -> Any: ...
+
     def wait(self) -> Any:
         """Wait until the node fails, and raise the error that stopped it. Return if another thread or task leaves the
         block. Cancelling or interrupting this call does not stop the node."""
@@ -152,12 +196,17 @@ class Node(Generic[C]):
     @overload
     def wait_ready(self: Node[Client], timeout: float | None = None) -> NodeStatus: ...
 
+    @overload
+    def wait_ready(self, timeout: float | None = None) -> Any: ...
+
     def wait_ready(self, timeout: float | None = None) -> Any:
         """Wait until the cluster has a quorum and this node serves requests, and return the ``NodeStatus``.
 
         Raises DeadlineExceeded, with the reason, after ``timeout`` seconds; None waits indefinitely. Raises ConfigError
         if the node was removed from the cluster, and Unavailable if it has stopped or failed.
         """
+        if not isinstance(timeout, int | float | None):
+            raise TypeError(f"timeout must be a number of seconds or None, not {type(timeout).__name__}")
         deadline_s = math.inf if timeout is None else time.monotonic() + timeout
         if self._on_loop is not None:
             return self._wait_ready_on_loop(deadline_s)
@@ -205,10 +254,14 @@ class Node(Generic[C]):
             raise ConfigError(f"node {self.config.id} is already running; leave its block before you enter it again")
         self._is_entered = True
         self._owner_pid = os.getpid()
+        self._on_exit.callback(setattr, self, "_is_entered", False)
         try:
+            apply_log_level(self.config, self._on_exit)
+            for warning in find_node_warnings(self.config):
+                log.warning("configuration: %s", warning)
             yield
         except BaseException:
-            self._is_entered = False
+            self._on_exit.close()
             self._run = None
             raise
 
@@ -223,3 +276,11 @@ class Node(Generic[C]):
             has_assigned_port = self.url and own_url.endswith(":0")
             urls.insert(0, self.url if has_assigned_port else own_url)
         return Connection(f"embedded:{self.config.cluster_id}", tuple(urls), ca=self._ca)
+
+
+def _load_config(config: object, node_id: str | None) -> NodeConfig:
+    if isinstance(config, str | os.PathLike):
+        return NodeConfig.load(config, id=node_id)
+    if not isinstance(config, NodeConfig):
+        raise TypeError(f"config must be the path of a TOML file or a NodeConfig, not {type(config).__name__}")
+    return config if node_id is None else config.model_copy(update={"id": node_id})

@@ -68,7 +68,15 @@ def child_pids(pid: int) -> set[int]:
 def application(config: NodeConfig, source: str, first: str = "") -> Iterator[subprocess.Popen[str]]:
     """Run a program in which ``config`` is defined. At the end, kill it and its forks."""
     program = first + PRELUDE + textwrap.dedent(source)
-    command = [sys.executable, "-u", "-W", "always::ResourceWarning", "-c", program, config.model_dump_json()]
+    command = [
+        sys.executable,
+        "-u",
+        "-W",
+        "always::ResourceWarning",
+        "-c",
+        program,
+        config.model_dump_json(exclude_unset=True),
+    ]
     with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True, process_group=0) as process:
         try:
             yield process

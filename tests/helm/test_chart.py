@@ -17,11 +17,11 @@ import raftfs
 from raftfs import limits
 from raftfs.common.net import certificates
 from raftfs.config import AuthConfig, FrontendConfig, NodeConfig, RaftTimes
+from raftfs.config_warnings import find_frontend_warnings, find_node_warnings
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin import kubernetes
 from raftfs_cli.commands.servers import node_and_frontend, s3, webdav
 from raftfs_cli.kubernetes.secrets import build_secrets
-from raftfs_cli.process.config_warnings import find_frontend_warnings, find_node_warnings
 from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
 from tests.support.repository import ROOT

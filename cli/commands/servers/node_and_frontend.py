@@ -8,10 +8,11 @@ from typing import Annotated, Any, Literal
 
 import typer
 
+from raftfs import config_warnings
 from raftfs.common.wording import plural
 from raftfs.errors import ConfigError
 from raftfs.limits import WORKERS_MAX
-from raftfs_cli.process import config_warnings, launch
+from raftfs_cli.process import launch
 from raftfs_cli.terminal import output
 
 node_app = typer.Typer(help="Run a node of a cluster, or check its configuration.")
