@@ -10,8 +10,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
-handlers: Final[set[Callable[[], None]]] = set()
-"""Each is called in every new fork of this process, but not in the forks of those."""
+from raftfs.common.fork_hooks import after_fork, notice_fork
 
 _DESCRIPTOR_DIRECTORY: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 
@@ -54,9 +53,24 @@ def is_server_socket(fd: int, addresses: Collection[tuple[str, int]]) -> bool:
         sock.detach()
 
 
-def _call_handlers() -> None:
-    while handlers:
-        handlers.pop()()
+class _Handlers:
+    """Each is called in every new fork of this process, but not in the forks of those."""
+
+    def __init__(self) -> None:
+        self._handlers: set[Callable[[], None]] = set()
+        after_fork(self._call_all)
+
+    def add(self, handler: Callable[[], None]) -> None:
+        notice_fork()  # or this process would later take its own node for that of its parent
+        self._handlers.add(handler)
+
+    def discard(self, handler: Callable[[], None]) -> None:
+        notice_fork()
+        self._handlers.discard(handler)
+
+    def _call_all(self) -> None:
+        while self._handlers:
+            self._handlers.pop()()
 
 
-os.register_at_fork(after_in_child=_call_handlers)
+handlers: Final = _Handlers()

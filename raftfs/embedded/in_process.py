@@ -7,6 +7,7 @@ import ipaddress
 import os
 from contextlib import suppress
 
+from raftfs.common.fork_hooks import notice_fork
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.config import NodeConfig
@@ -42,6 +43,7 @@ class InProcessNode(Node):
             forks.handlers.discard(self._release_in_fork)
 
     def status(self) -> NodeStatus:
+        notice_fork()
         return self._status_override or super().status()
 
     async def _add_listen_address(self, address: str) -> None:

@@ -5,15 +5,18 @@ from __future__ import annotations
 import errno
 import logging
 import os
+import select
 import socket
 import subprocess
 import sys
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk.fsync import FSYNC_FAILED_EXIT
+from raftfs.common.fork_hooks import notice_fork
 from raftfs.common.interpreter import python_command
 from raftfs.config import NodeConfig
 from raftfs.embedded import forks, messages
@@ -23,8 +26,22 @@ from raftfs.server.node_status import NodeStatus
 log = logging.getLogger(__name__)
 
 _REQUEST_S_MAX: Final = 5.0
+_SEND_RETRY_S: Final = 0.01
+_RECEIVE_BYTES: Final = 64 * 1024
+_CLOSED_ERRNOS: Final = (
+    errno.EBADF,
+    errno.ENOTCONN,
+    errno.EDESTADDRREQ,
+    errno.ECONNREFUSED,
+    errno.ECONNRESET,
+    errno.EPIPE,
+)
 _STOP_S_MAX: Final = 30.0
 _BOOTSTRAP: Final = "import sys; sys.path[:] = sys.argv[1:]; from raftfs.embedded.child import main; main()"
+
+
+class _NoResponse(Exception):
+    """Not a socket's TimeoutError, which looks the same as that of the application's signal handler."""
 
 
 class NodeProcess:
@@ -44,7 +61,7 @@ class NodeProcess:
         self._channel, self._child_channel = socket.socketpair()
         self._channel.settimeout(None)
         self._requests, self._child_requests = socket.socketpair(type=socket.SOCK_DGRAM)
-        self._requests.settimeout(_REQUEST_S_MAX)
+        self._requests.setblocking(False)
         self._thread = threading.Thread(target=self._supervise, name=f"raftfs-node-{config.id}", daemon=True)
 
     def start(self) -> None:
@@ -96,15 +113,16 @@ class NodeProcess:
 
     @property
     def _is_in_fork(self) -> bool:
+        notice_fork()
         return os.getpid() != self._application_pid
 
     def _request(self, request: bytes) -> messages.Report:
-        if not self._start_finished.is_set() and not self._is_in_fork:
+        if not self._is_in_fork and not self._start_finished.is_set():
             return self._report(NodeStatus.inactive(self._config, "loading", "this node is starting"))
         for _ in range(2):  # if the process exits during the first attempt, the second one shows that
             try:
                 response = self._exchange(request)
-            except TimeoutError:
+            except _NoResponse:
                 break
             if response is None:
                 if not self._is_in_fork and threading.current_thread() is not self._thread:
@@ -118,17 +136,25 @@ class NodeProcess:
     def _exchange(self, request: bytes) -> bytes | None:
         """Return the response, which is empty if the node has dropped the request, or None if the node has stopped."""
         ours, theirs = socket.socketpair()
-        with ours, ours.makefile("rb") as response:
-            try:
-                with theirs:
-                    socket.send_fds(self._requests, [request], [theirs.fileno()])
-            except OSError as error:
-                is_closed = error.errno in (errno.EBADF, errno.ENOTCONN, errno.EDESTADDRREQ)
-                if is_closed or isinstance(error, ConnectionError):
+        with ours:
+            with theirs:
+                if not self._send_request(request, theirs):
                     return None
-                raise
-            ours.settimeout(_REQUEST_S_MAX)
-            return response.readline()
+            return _receive_line(ours)
+
+    def _send_request(self, request: bytes, reply_to: socket.socket) -> bool:
+        """Return False if the node has stopped."""
+        for _ in range(round(_REQUEST_S_MAX / _SEND_RETRY_S)):
+            try:
+                socket.send_fds(self._requests, [request], [reply_to.fileno()])
+                return True
+            except OSError as error:
+                if error.errno in _CLOSED_ERRNOS:
+                    return False
+                if error.errno != errno.EAGAIN:
+                    raise
+            time.sleep(_SEND_RETRY_S)
+        raise _NoResponse
 
     def _report(self, status: NodeStatus) -> messages.Report:
         return messages.Report(status, status.summarize(self._config))
@@ -214,6 +240,21 @@ class NodeProcess:
     def _close_sockets(self) -> None:
         self._channel.close()
         self._requests.close()
+
+
+def _receive_line(sock: socket.socket) -> bytes:
+    """Return the only line that the other end sends, or nothing if it closes the socket before the line's end."""
+    poller = select.poll()
+    poller.register(sock, select.POLLIN)
+    line = b""
+    while not line.endswith(b"\n"):
+        if not poller.poll(_REQUEST_S_MAX * 1000):
+            raise _NoResponse
+        part = sock.recv(_RECEIVE_BYTES)
+        if not part:
+            return b""
+        line += part
+    return line
 
 
 def _node_command() -> list[str]:

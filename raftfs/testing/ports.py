@@ -8,12 +8,12 @@ namespace, and the kernel releases it however the process exits.
 from __future__ import annotations
 
 import errno
-import os
 import random
 import socket
 import threading
 from collections import deque
 
+from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.errors import ConfigError
 
 HOST = "127.0.0.1"
@@ -25,7 +25,7 @@ _RANGE_STARTS = range(10_000, 32_000, _PORTS_PER_RANGE)
 _lock = threading.Lock()
 _blocks = deque[int]()
 """The first port of each block that this process has reserved, with the most recently allocated one last."""
-os.register_at_fork(after_in_child=_blocks.clear)
+after_fork(_blocks.clear)
 
 
 def is_port_free(port: int) -> bool:
@@ -46,6 +46,7 @@ def free_block() -> int:
 
     No other process gets these ports while this one lives, and this process reuses them only after its other blocks.
     """
+    notice_fork()
     with _lock:
         while True:
             for _ in range(len(_blocks)):

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import socket
 import time
 from collections.abc import Awaitable, Callable
@@ -17,6 +16,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
+from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import (
     CannotStartThread,
     NativeThread,
@@ -70,6 +70,7 @@ class Resolver:
     def prefetch(self, host: str) -> None:
         """Start resolving a name in the background."""
         if not is_ip_address(host):
+            notice_fork()
             with self._lock:
                 self._start_lookup_if_stale(host)
 
@@ -77,6 +78,7 @@ class Resolver:
         """Return the IP addresses of a host, at least one. Raises socket.gaierror."""
         if is_ip_address(host):
             return [host]
+        notice_fork()
         done = asyncio.get_running_loop().create_future()
         with self._lock:
             entry = self._start_lookup_if_stale(host)
@@ -173,6 +175,4 @@ def _raise_unless_temporary(error: socket.gaierror, host: str, deadline_s: float
 
 
 RESOLVER: Final = Resolver()
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=RESOLVER.reset)
+after_fork(RESOLVER.reset)
