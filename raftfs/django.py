@@ -233,6 +233,8 @@ def _is_local_and_seekable(file: File) -> bool:
         if not isinstance(file, BytesIO | SpooledTemporaryFile):
             file.fileno()
         file.seek(0)  # File.seekable() returns True for streams that have no such method
+    except TimeoutError:  # says nothing about the file, and may come from a signal handler
+        raise
     except (AttributeError, OSError):
         return False
     return True

@@ -9,12 +9,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, NamedTuple, TypeVar, cast
 
-from raftfs.client.threads import to_thread
+from raftfs.client.threads import call_soon_unless_closed, to_thread
 from raftfs.common.native_threads import Mailbox
 
 T = TypeVar("T")
@@ -26,8 +25,7 @@ class QueuedCallback(NamedTuple):
 
     def run_and_report(self) -> None:
         result = self.run()
-        with suppress(RuntimeError):  # the client was closed meanwhile
-            self.returned.get_loop().call_soon_threadsafe(self.returned.set_result, result)
+        call_soon_unless_closed(self.returned.get_loop(), self.returned.set_result, result)
 
 
 class _CallbackResult(NamedTuple):

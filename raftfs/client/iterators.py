@@ -11,10 +11,10 @@ import functools
 import inspect
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import suppress
 from typing import Any, ParamSpec, TypeVar, cast, get_args
 
 from raftfs.client.signatures import copy_signature
+from raftfs.client.threads import call_soon_unless_closed
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -71,8 +71,7 @@ class BatchIterator(AsyncGenerator[T, None]):
         self._items = deque()
         fetching = self._fetching
         if fetching is not None:
-            with suppress(RuntimeError):  # the loop is closed
-                fetching.get_loop().call_soon_threadsafe(_discard, fetching)
+            call_soon_unless_closed(fetching.get_loop(), _discard, fetching)
 
     __del__ = _stop
 

@@ -28,6 +28,20 @@ CLIENT_THREADS: Final = ThreadPools("raftfs-client-worker", _THREADS_MAX)
 to_thread: Final = CLIENT_THREADS.run
 
 
+def is_from_signal_handler(error: OSError) -> bool:
+    """Return True for an error that a local system call, made without a timeout, does not raise itself."""
+    return error.errno is None or isinstance(error, TimeoutError | InterruptedError)
+
+
+def call_soon_unless_closed(loop: asyncio.AbstractEventLoop, callback: Callable[..., object], *args: object) -> None:
+    """Schedule a callback from any thread."""
+    try:
+        loop.call_soon_threadsafe(callback, *args)
+    except RuntimeError:
+        if not loop.is_closed():  # it comes from a signal handler
+            raise
+
+
 async def run_in_thread(call: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a function in a thread. A cancellation takes effect only when it has returned."""
     return await _finish_despite_cancellation(partial(call, *args, **kwargs), lambda _: None)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import _thread
 import sys
 import threading
-from _queue import Empty, SimpleQueue  # gevent replaces the one in ``queue``
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from types import ModuleType
@@ -31,15 +31,21 @@ def is_gevent_active() -> bool:
     return is_patched is not None and bool(is_patched("socket") or is_patched("threading"))
 
 
+def is_eventlet_active() -> bool:
+    is_patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
+    return is_patched is not None and bool(is_patched("thread"))
+
+
 def native_lock() -> threading.Lock:
     """Return a lock that native threads can share with the program. Its holder must not switch to another greenlet."""
-    return cast("threading.Lock", unpatched(_thread, "allocate_lock")())
+    return cast("threading.Lock", _allocate_lock())
 
 
 def native_reentrant_lock() -> threading.RLock:
     return cast("threading.RLock", unpatched(_thread, "RLock")())
 
 
+_allocate_lock: Final = unpatched(_thread, "allocate_lock")
 _local: Final = unpatched(_thread, "_local")()
 
 
@@ -74,6 +80,8 @@ class NativeThread:
                 self._thread = threading.Thread(target=self._run, args=arguments, name=name, daemon=True)
                 self._thread.start()
         except RuntimeError as error:
+            if self._thread in threading.enumerate() or not self.is_alive():
+                raise  # the thread has started, so this comes from a signal handler
             raise CannotStartThread(str(error)) from None
 
     def _run(self, target: Callable[[], object], owner: object) -> None:
@@ -102,42 +110,51 @@ class NativeThread:
 
 
 class Mailbox(Generic[T]):
-    """A queue from any thread to one receiver, which lets other greenlets run while it waits. It has no lock that a
-    KeyboardInterrupt could leave held."""
+    """A queue from one sender to one receiver, which lets other greenlets run while it waits.
+
+    A signal handler may raise anything in the receiver. So a timeout is no exception, and the sender never waits.
+    """
 
     def __init__(self) -> None:
-        self._items = SimpleQueue[T]()
+        self._items: deque[T] = deque()
+        self._arrival = _allocate_lock()  # released after each item
+        self._arrival.acquire()
         self._wake_greenlet: Callable[[], object] | None = None
 
     @property
     def is_empty(self) -> bool:
-        return self._items.empty()
+        return not self._items
 
     def put(self, item: T) -> None:
-        self._items.put(item)
+        self._items.append(item)
+        if self._arrival.locked():
+            self._arrival.release()
         wake = self._wake_greenlet
         if wake is not None:
             wake()
 
-    def get(self, timeout_s: float) -> T:
-        """Return the next item. Raises TimeoutError."""
-        try:
-            if is_gevent_active():
-                return self._get_in_greenlet(timeout_s)
-            return self._items.get(timeout=timeout_s)
-        except Empty:
-            raise TimeoutError from None
+    def take(self) -> T:
+        """Return the next item, which must have arrived."""
+        return self._items.popleft()
 
-    def _get_in_greenlet(self, timeout_s: float) -> T:
-        gevent = sys.modules["gevent"]
-        hub = gevent.get_hub()
-        if gevent.getcurrent() is hub:  # a finalizer or a signal handler, which cannot switch
-            return self._items.get(timeout=timeout_s)
+    def wait(self, timeout_s: float) -> bool:
+        """Return True once there is an item, or False after the timeout."""
+        if is_gevent_active():
+            gevent = sys.modules["gevent"]
+            hub = gevent.get_hub()
+            if gevent.getcurrent() is not hub:  # a finalizer or a signal handler in the hub cannot switch
+                return self._wait_in_greenlet(hub, timeout_s)
+        while not self._items:
+            if not self._arrival.acquire(True, timeout_s):
+                return False
+        return True
+
+    def _wait_in_greenlet(self, hub: Any, timeout_s: float) -> bool:
         arrived = sys.modules["gevent.event"].Event()
         self._wake_greenlet = partial(hub.loop.run_callback_threadsafe, arrived.set)
         try:
-            while self._items.empty() and arrived.wait(timeout_s):
+            while not self._items and arrived.wait(timeout_s):
                 arrived.clear()
         finally:
             self._wake_greenlet = None
-        return self._items.get_nowait()
+        return bool(self._items)

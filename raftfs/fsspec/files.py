@@ -18,7 +18,7 @@ from functools import partial
 from types import FrameType
 from typing import Any, Final
 
-from fsspec.asyn import AsyncFileSystem, sync
+from fsspec.asyn import AsyncFileSystem
 from fsspec.spec import AbstractBufferedFile
 
 from raftfs.client.api.file_objects.open_files import AsyncWriter
@@ -28,6 +28,7 @@ from raftfs.client.blocking.upload_stream import UploadStream
 from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.time_parsing import Moment
 from raftfs.common.revisions import StoreRevision
+from raftfs.fsspec.event_loop import sync
 from raftfs.fsspec.transaction import TransactionFile
 from raftfs.models import Entry
 

@@ -16,7 +16,7 @@ from glob import has_magic
 from pathlib import Path
 from typing import IO, Any, Final, Literal, Self, cast
 
-from fsspec.asyn import AsyncFileSystem, sync, sync_wrapper
+from fsspec.asyn import AsyncFileSystem, sync_wrapper
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
 from fsspec.core import get_compression
@@ -57,7 +57,7 @@ from raftfs.errors import (
     RangeNotSatisfiable,
 )
 from raftfs.fsspec import call_options, replacement, urls
-from raftfs.fsspec.event_loop import background_loop
+from raftfs.fsspec.event_loop import add_blocking_methods, background_loop, parking_at_exit, sync
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, TransactionFile
@@ -109,6 +109,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     protocol = "raftfs"
     root_marker = "/"
+    mirror_sync_methods = False  # see add_blocking_methods
     _extra_tokenize_attributes = ("_environment",)
     _environment = _EnvironmentValuesDescriptor()
     _pid: int
@@ -147,6 +148,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         # fsspec calls this on the class too, so it cannot be an instance method.
         self._strip_protocol = partial(_strip_own_url, type(self), host, self.client.options)  # type: ignore[method-assign]
         Finalizer(self, self.client.let_go)
+        add_blocking_methods(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
@@ -163,6 +165,15 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         options = {**self.storage_options, **known, "at": self._point_in_time}
         return make_instance, (type(self), (), options), {"_revision": self._revision, "_created_at": self._created_at}
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Only a filesystem with ``at`` has a state. Its copies are not cached, so they borrow the connections of one
+        that is: a task queue may keep thousands of them."""
+        vars(self).update(state)
+        if not self.asynchronous:
+            options = {name: value for name, value in self.storage_options.items() if name != "at"}
+            self._client_owner = type(self)(**options)
+            self.client = self._client_owner.client
+
     @property
     def _fs_token(self) -> str:
         """The hash by which fsspec identifies this filesystem. Equal filesystems have the same one in any process."""
@@ -174,8 +185,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def loop(self) -> asyncio.AbstractEventLoop | None:
         """fsspec's event loop, which runs in its own thread. A forked child gets a new loop and new connections."""
         if self._pid != os.getpid():
-            self._pid = os.getpid()
             self._loop = None if self.asynchronous else background_loop()
+            self._pid = os.getpid()
         return self._loop
 
     # Transactions: fsspec has one flag per filesystem, but here a transaction belongs to the thread that started it
@@ -304,7 +315,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _exists(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) is not None
 
-    lexists = sync_wrapper(_exists)  # fsspec's version drops the options
+    lexists = parking_at_exit(sync_wrapper(_exists))  # fsspec's version drops the options
 
     async def _isfile(self, path: str, **options: Any) -> bool:
         return await self._entry_type_or_none(path, **options) == "file"
@@ -699,8 +710,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         else:
             await replacement.add(self.client, running.changes, call, source, target, **running.take_options(options))
 
-    mv = sync_wrapper(_mv)
-    rmdir = sync_wrapper(_rmdir)
+    mv = parking_at_exit(sync_wrapper(_mv))
+    rmdir = parking_at_exit(sync_wrapper(_rmdir))
 
     def touch(self, path: str, truncate: bool = True, **options: Any) -> None:
         """Create an empty file, or empty an existing one. With ``truncate=False``, an existing file raises

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import Any, Final, Self
 
-from fsspec.asyn import AsyncFileSystem, sync
+from fsspec.asyn import AsyncFileSystem
 
 from raftfs.client import Transaction
 from raftfs.client.api.file_objects.open_files import ModeLetter
@@ -22,6 +22,7 @@ from raftfs.client.http.encoding import condition_headers
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
 from raftfs.fsspec import call_options
+from raftfs.fsspec.event_loop import sync
 from raftfs.limits import INLINE_BYTES_MAX
 from raftfs.models import Entry
 

@@ -6,12 +6,12 @@ import errno
 from typing import Any, Self
 
 import fsspec
-from fsspec.asyn import sync
 from upath import UPath
 
 from raftfs.client.local import modes
 from raftfs.common import paths
 from raftfs.fsspec import urls
+from raftfs.fsspec.event_loop import sync
 
 # UPath parses URLs with a filesystem class only if fsspec has loaded it. Otherwise it would take the host of a URL for
 # a directory in the default cluster.

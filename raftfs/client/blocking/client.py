@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import inspect
 import io
-import os
-import sys
 import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -22,9 +20,9 @@ from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
 from raftfs.client.blocking.log_relay import LOG_RELAY
-from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawWriter, ReadWriteFile, WritableFile, WritableTextFile
 from raftfs.client.blocking.reader import RawReader, ReadableFile
+from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.earlier_names import EarlierBlockingNames
@@ -33,9 +31,10 @@ from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.http.uploading.buffered_upload import can_patch_uploads
 from raftfs.client.iterators import BatchIterator
 from raftfs.client.namespaces import Namespaces
-from raftfs.client.options import Configured, Options
+from raftfs.client.options import Configured
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.common import paths
+from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import StoreRevision
@@ -95,37 +94,8 @@ def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
     return decorate
 
 
-class ClientRuntime:
-    """The per-process state of a ``Client``: its event loop thread and its ``AsyncClient``."""
-
-    def __init__(self, options: Options) -> None:
-        self.client = AsyncClient.from_options(options)
-        self.thread = EventLoopThread(relays_logs=True)
-
-    def stop(self) -> None:
-        """Close the connections and stop the thread. A no-op in a forked child, where the thread does not exist."""
-        if self.thread.is_inherited:
-            return
-        if self.thread.is_current:  # the last reference to the client, such as an open file, can be dropped anywhere
-            self.thread.spawn(self._stop_from_loop())
-            return
-        try:
-            LOG_RELAY.flush()
-            self.thread.run(self.client.close())
-        finally:
-            self.thread.stop()
-
-    async def _stop_from_loop(self) -> None:
-        try:
-            await self.client.close()
-        finally:
-            self.thread.stop()
-
-
 _lock = native_reentrant_lock()  # held while a client starts or is closed, which a signal handler may interrupt
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have been started
-_inherited_runtimes: list[ClientRuntime] = []
-"""In a forked child, the parent's runtimes. Never finalized, because they share a selector with the parent."""
 
 
 class Client(Configured, Namespaces, EarlierBlockingNames):
@@ -134,15 +104,20 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     )
 
     _closed = False
+    _is_copy = False
     _runtime: ClientRuntime | None = None
     _finalizer: Finalizer | None = None
 
     def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
+        notice_fork()
         with _lock:
             self._closed, self._runtime = True, None
         if self._finalizer is not None:
             self._finalizer.run()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return (*super().__reduce__(), {"_is_copy": True})
 
     def __enter__(self) -> Self:
         self._get_runtime()
@@ -153,6 +128,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
 
     def _get_runtime(self) -> ClientRuntime:
         """Return the runtime, starting it on first use: a client that was only created or unpickled has no thread."""
+        notice_fork()
         if (runtime := self._runtime) is not None:
             return runtime
         LOG_RELAY.install()
@@ -161,15 +137,24 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
                 raise RuntimeError("this raftfs client is closed; connect again")
             if self._runtime is None:
                 _clients.add(self)
-                self._runtime = ClientRuntime(self.options)
-                self._finalizer = Finalizer(self, self._runtime.stop)
+                self._runtime = self._start_runtime()
             return self._runtime
+
+    def _start_runtime(self) -> ClientRuntime:
+        runtime = ClientRuntime()
+        self._finalizer = Finalizer(self, runtime.stop)  # first, so that Ctrl-C leaves no thread without an owner
+        try:
+            runtime.start(self.options, is_shared=self._is_copy)
+        except BaseException:
+            self._finalizer.run()
+            raise
+        return runtime
 
     def _run_on_loop(
         self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]], relay: CallbackRelay | None = None
     ) -> T:
         runtime = self._get_runtime()
-        return runtime.thread.run(call(runtime.client), relay)
+        return runtime.run(call(runtime.client), relay)
 
     read = blocking_method(AsyncClient.read)
     stat = blocking_method(AsyncClient.stat)
@@ -313,8 +298,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
             keeps_copy = not self._run_on_loop(
                 lambda c: can_patch_uploads(c._transport, paths.normalize(path), options.get("timeout"))
             )
-        thread = self._get_runtime().thread
-        return RawWriter(self, thread, writer, str(path), mode, seekable=seekable, keeps_copy=keeps_copy)
+        runtime = self._get_runtime()
+        return RawWriter(self, runtime, writer, str(path), mode, seekable=seekable, keeps_copy=keeps_copy)
 
     @with_docstring_of(AsyncClient.lease)
     @contextmanager
@@ -325,7 +310,7 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         runtime = self._get_runtime()
         held = runtime.client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout)
         try:
-            runtime.thread.run(held.__aenter__())
+            runtime.run(held.__aenter__())
             with ExitStack() as stack:
                 stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
                 yield held
@@ -355,15 +340,10 @@ def _reset_after_fork() -> None:
     global _lock
     _lock = native_reentrant_lock()
     for client in list(_clients):
-        if client._runtime is not None:
-            _inherited_runtimes.append(client._runtime)
-            # These copies would hide from a server that the parent has closed a connection, or has died.
-            client._runtime.client._transport.channel.close_sockets()
-            client._runtime = None
+        client._runtime = None
 
 
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_reset_after_fork)
+after_fork(_reset_after_fork)
 
 
 def _with_signature_of(factory: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:

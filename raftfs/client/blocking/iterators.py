@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Self, TypeAlias, TypeVar
 
 from raftfs.client.api.watching import AsyncWatch, poll_timeouts
+from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.iterators import BatchIterator
 from raftfs.models import WatchEvent
 
@@ -38,7 +39,11 @@ class BlockingIterator(Generator[T, None, None]):
                 raise RuntimeError("this iterator belongs to the parent process: create a new one after the fork")
             self._fetching_pid = os.getpid()
             self._run(lambda _: self._source._wait_for_batch(timeout_s))
-        return self._source._accept_batch()
+        try:
+            return self._source._accept_batch()
+        except Exception:
+            park_if_exiting()
+            raise
 
     @property
     def _holds_connection(self) -> bool:

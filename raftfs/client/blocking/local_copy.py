@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from tempfile import SpooledTemporaryFile
 
 from raftfs.client.http.body import Body, BytesBody, FileObjectBody
+from raftfs.client.threads import is_from_signal_handler
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 
 
@@ -41,5 +41,8 @@ class LocalCopy:
         return FileObjectBody(self._file)
 
     def close(self) -> None:
-        with suppress(OSError):  # on a full disk, it tries again to flush data that nobody needs
+        try:
             self._file.close()
+        except OSError as error:  # on a full disk, it tries again to flush data that nobody needs
+            if is_from_signal_handler(error):
+                raise

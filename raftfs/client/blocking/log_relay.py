@@ -7,7 +7,6 @@ logged anything. Any other slow handler would delay all calls and the renewal of
 from __future__ import annotations
 
 import logging
-import os
 import time
 from collections import deque
 from contextlib import suppress
@@ -15,6 +14,7 @@ from contextvars import ContextVar
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.fork_hooks import after_fork
 from raftfs.common.native_threads import CannotStartThread, NativeThread, native_lock, set_thread_owner, thread_owner
 
 IS_MUTED: Final = ContextVar("is_muted", default=False)
@@ -59,7 +59,7 @@ class _LogRelay(logging.Filter):
                 self._delivering.release()
 
     def _deliver(self) -> None:
-        set_thread_owner(None)
+        set_thread_owner(self)
         IS_MUTED.set(True)  # otherwise a handler's call could cause the next record, without end
         try:
             with suppress(IndexError):
@@ -78,6 +78,4 @@ class _LogRelay(logging.Filter):
 
 
 LOG_RELAY: Final = _LogRelay()
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=LOG_RELAY.reset)
+after_fork(LOG_RELAY.reset)

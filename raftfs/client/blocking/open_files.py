@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 
 from raftfs.client.api.file_objects.open_files import AsyncWriter
 from raftfs.client.blocking.local_copy import LocalCopy
-from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import FileMode
 from raftfs.client.blocking.upload_stream import UploadStream
 from raftfs.client.threads import to_thread
@@ -31,7 +31,7 @@ class RawWriter(UploadStream):
     def __init__(
         self,
         client: object,
-        thread: EventLoopThread,
+        runtime: ClientRuntime,
         writer: AsyncWriter,
         name: str,
         mode: FileMode,
@@ -42,7 +42,7 @@ class RawWriter(UploadStream):
         upload = writer._content
         super().__init__(
             upload,
-            lambda: thread.run(upload.wait_for_space()),
+            lambda: runtime.run(upload.wait_for_space()),
             name,
             mode,
             start=writer.tell(),
@@ -50,7 +50,8 @@ class RawWriter(UploadStream):
             keeps_copy=keeps_copy,
         )
         self._client = client  # its finalizer would stop the thread
-        self._thread = thread
+        self._runtime = runtime
+        self._thread = runtime.thread
         self._writer = writer
         self.entry: Entry | None = None
 
@@ -58,7 +59,7 @@ class RawWriter(UploadStream):
         if self.closed:
             return
         try:
-            self.entry = self._thread.run(self._commit())
+            self.entry = self._runtime.run(self._commit())
         finally:
             self.abort(wait=False)  # in case the call was interrupted before it began
 

@@ -6,23 +6,17 @@ import asyncio
 import io
 import os
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from raftfs import limits
 from raftfs.client.api.file_objects.readers import AsyncReader, check_chunk_size
-from raftfs.client.async_client import AsyncClient
-from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.client.blocking.runtime import ClientRuntime
 from raftfs.client.blocking.standard_io import find_position, require_open
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 T = TypeVar("T")
-
-
-class _Runtime(Protocol):
-    thread: EventLoopThread
-    client: AsyncClient
 
 
 class ReadableFile(io.BufferedReader):
@@ -42,7 +36,7 @@ class RawReader(io.RawIOBase):
 
     mode = "rb"
 
-    def __init__(self, get_runtime: Callable[[], _Runtime], reader: AsyncReader, name: str) -> None:
+    def __init__(self, get_runtime: Callable[[], ClientRuntime], reader: AsyncReader, name: str) -> None:
         super().__init__()
         self._get_runtime = get_runtime  # keeps the client alive, whose finalizer would stop the thread
         self._runtime = get_runtime()
@@ -62,15 +56,15 @@ class RawReader(io.RawIOBase):
                 await self._reader.seek(position)
                 return await call()
 
-        return self._runtime.thread.run(run_at(self._position))
+        return self._runtime.run(run_at(self._position))
 
-    def _move_to(self, runtime: _Runtime) -> None:
+    def _move_to(self, runtime: ClientRuntime) -> None:
         """Continue with new connections, as a forked child must."""
 
         async def reopen() -> AsyncReader:
             return AsyncReader(runtime.client._transport, self._reader._pinned)
 
-        reader = runtime.thread.run(reopen())
+        reader = runtime.run(reopen())
         reader.size = self._reader.size
         self._inherited = self._reader  # its finalizers must not touch the parent's connection
         self._reader = reader

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING
 from raftfs import limits
 from raftfs.client.blocking.local_copy import LocalCopy
 from raftfs.client.blocking.standard_io import FileMode, find_position, require_open
+from raftfs.client.finalizers import park_if_exiting
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
+from raftfs.client.threads import is_from_signal_handler
 from raftfs.errors import RaftfsError
 
 if TYPE_CHECKING:
@@ -112,6 +114,8 @@ class UploadStream(io.RawIOBase):
         try:
             copy.write_at(copy.size, data)
         except OSError as error:
+            if is_from_signal_handler(error):
+                raise
             self._drop_copy(f"its temporary copy could not be written ({error}); set TMPDIR to another directory")
 
     def _drop_copy(self, reason: str = "it is closed") -> None:
@@ -121,7 +125,8 @@ class UploadStream(io.RawIOBase):
             self._why_no_seek = reason
 
     def _fail(self, error: BaseException) -> None:
-        if isinstance(error, OSError) and not isinstance(error, RaftfsError) and error.errno != errno.EFBIG:
+        park_if_exiting()
+        if isinstance(error, OSError) and not isinstance(error, RaftfsError) and error.errno not in (None, errno.EFBIG):
             error.add_note(
                 f"The temporary data of {self.name} could not be written, so the file was discarded. Set TMPDIR to a "
                 "directory with more free space, or open the file with seekable=False."
@@ -181,7 +186,9 @@ class UploadStream(io.RawIOBase):
 
     def _check_open(self) -> None:
         require_open(self)
-        self._upload.raise_if_failed()
+        if self._upload.error is not None:
+            park_if_exiting()
+            raise self._upload.error
 
     def move_copy_to_upload(self) -> None:
         """Write the data of a file that was opened with ``seekable=True`` to its upload, which is still empty."""

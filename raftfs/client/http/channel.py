@@ -6,6 +6,7 @@ Must never happen: a channel adds a token to a request, or keeps anything that c
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import contextvars
 import os
@@ -265,8 +266,9 @@ class Channel:
             return
         closing = asyncio.run_coroutine_threadsafe(close(), loop)
         if loop is not asyncio._get_running_loop():
-            with contextlib.suppress(TimeoutError):
-                closing.result(limits.CLIENT_LET_GO_S_MAX)
+            concurrent.futures.wait([closing], limits.CLIENT_LET_GO_S_MAX)
+            if closing.done():
+                closing.result()
 
 
 def _create_socket(

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import Final, Self, cast
 
@@ -22,7 +21,7 @@ from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.client.http.uploading.private_uploads import PrivateUploads, send_staging_request
 from raftfs.client.http.uploading.upload_patches import PatchLog
-from raftfs.client.threads import to_thread
+from raftfs.client.threads import call_soon_unless_closed, to_thread
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable, UploadNotFound
 
@@ -280,8 +279,7 @@ class BufferedUpload:
             is_interruption = not isinstance(cause, Exception)
             cancelled = ValueError("the file was discarded, because an earlier write was cancelled")
             self.error = cancelled if is_interruption else cast("Exception", cause)
-        with suppress(RuntimeError):  # the event loop is closed
-            self._loop.call_soon_threadsafe(self.discard)
+        call_soon_unless_closed(self._loop, self.discard)
 
     def discard(self) -> asyncio.Task[None] | None:
         """Free the memory, and return the task that deletes the upload, if there is one."""
