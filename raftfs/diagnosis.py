@@ -85,6 +85,9 @@ _LISTENS_ON_LOOPBACK: Final = ProblemTemplate(
     "set client_listen and peer_listen in its configuration, for example to 0.0.0.0 with the same ports, and restart "
     "it; site.yml does that",
 )
+_URL_NOT_STORED: Final = ProblemTemplate(
+    "warning", "member", "correct the configuration, or store the new addresses with `raftfs cluster move`"
+)
 _WRONG_NODE: Final = ProblemTemplate(
     "critical", "member", "correct the addresses: each member's url must point to that member's own node"
 )
@@ -593,7 +596,9 @@ async def _find_sign_in_problems(
 async def _probe_members(queries: ClusterQueries, members: Iterable[Member]) -> list[MemberProbe]:
     """Query every member at its own URL and test its peer port, all concurrently."""
     members = list(members)
-    probes = asyncio.gather(*(_probe_server(queries, member.id, member.url) for member in members))
+    probes = asyncio.gather(
+        *(_probe_server(queries, member.id, member.configured_url or member.url) for member in members)
+    )
     peer_errors = await asyncio.gather(*(_probe_for_connect_error(member.peer) for member in members))
     return [replace(view, peer_error=error) for view, error in zip(await probes, peer_errors, strict=True)]
 
@@ -639,6 +644,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
         return outdated
     findings = [
         *_find_listen_problems(first, probes),  # first, because it causes the next ones
+        *_find_changed_urls(first),
         *_find_reachability_problems(first, probes),
         *_find_leader_problems(probes),
         *_find_redundancy_problems(first),
@@ -719,6 +725,13 @@ def _find_listen_problems(first: ClusterStatus, probes: list[MemberProbe]) -> It
     template = _LISTENS_ON_LOOPBACK if first.quorum else _LISTENS_ON_LOOPBACK._replace(severity="critical")
     for member, problem in problems.items():
         yield template.make_problem(member, problem)
+
+
+def _find_changed_urls(status: ClusterStatus) -> Iterator[HealthProblem]:
+    for member in status.members:
+        if member.configured_url is not None:
+            what = f"is configured with {member.configured_url}, but the cluster has stored {member.url}"
+            yield _URL_NOT_STORED.make_problem(member.id, what)
 
 
 def _describe_peer_port(probe: MemberProbe) -> str:

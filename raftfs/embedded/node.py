@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.client import AsyncClient, Client
 from raftfs.client.connections import Connection
 from raftfs.client.options import StrPath
+from raftfs.common.net.addresses import in_the_clear
 from raftfs.config import NodeConfig
 from raftfs.config_warnings import find_node_warnings
 from raftfs.embedded.log_level import apply_log_level
@@ -38,6 +39,7 @@ else:
 log = logging.getLogger(__name__)
 
 _READY_POLL_S: Final = 0.05
+_OPERATOR_NEEDED_AFTER_S: Final = 5.0  # several handshakes, because a peer may not have the newest membership yet
 
 
 class ClientOptions(TypedDict, total=False):
@@ -203,39 +205,45 @@ class Node(Generic[C_co]):
         """Wait until the cluster has a quorum and this node serves requests, and return the ``NodeStatus``.
 
         Raises DeadlineExceeded, with the reason, after ``timeout`` seconds; None waits indefinitely. Raises ConfigError
-        if the node was removed from the cluster, and Unavailable if it has stopped or failed.
+        with the remedy if only an operator can help, for example because the node was removed, has moved, or has lost
+        its data. The node keeps running, so you can call this again. A new member waits for ``raftfs cluster add``.
+        Raises Unavailable if the node has stopped or failed.
         """
         if not isinstance(timeout, int | float | None):
             raise TypeError(f"timeout must be a number of seconds or None, not {type(timeout).__name__}")
         deadline_s = math.inf if timeout is None else time.monotonic() + timeout
         if self._on_loop is not None:
             return self._wait_ready_on_loop(deadline_s)
-        while (status := self._poll_readiness(deadline_s)) is None:
+        statuses = self._poll_readiness(deadline_s)
+        while not (status := next(statuses)).ready:
             time.sleep(_READY_POLL_S)
         return status
 
     async def _wait_ready_on_loop(self, deadline_s: float) -> NodeStatus:
+        statuses = self._poll_readiness(deadline_s)
         while True:
-            if (status := self._poll_readiness(deadline_s)) is not None:
+            if (status := next(statuses)).ready:
                 return status
             await asyncio.sleep(_READY_POLL_S)
 
-    def _poll_readiness(self, deadline_s: float) -> NodeStatus | None:
-        """Return the status if the node is ready, or None if the caller should keep waiting."""
-        try:
-            status = self.status()
-        except Unavailable as error:  # the machine may only be overloaded
-            status = NodeStatus.inactive(self.config, "loading", error.detail)
-        if status.ready:
-            return status
-        detail = f"node {status.id} is not ready: {status.reason}"
-        if status.role == "removed":
-            raise ConfigError(detail)
-        if status.role == "stopped":
-            raise Unavailable(detail)
-        if time.monotonic() >= deadline_s:
-            raise DeadlineExceeded(detail)
-        return None
+    def _poll_readiness(self, deadline_s: float) -> Iterator[NodeStatus]:
+        """Yield the current status for as long as waiting is useful, and then raise the error of ``wait_ready``."""
+        give_up_s = math.inf
+        while True:
+            try:
+                status = self.status()
+            except Unavailable as error:  # the machine may only be overloaded
+                status = NodeStatus.inactive(self.config, "loading", error.detail)
+            now_s = time.monotonic()
+            give_up_s = min(give_up_s, now_s + _OPERATOR_NEEDED_AFTER_S) if status.needs_operator else math.inf
+            detail = f"node {status.id} is not ready: {status.reason}"
+            if status.role == "removed" or now_s >= give_up_s:
+                raise ConfigError(detail)
+            if status.role == "stopped":
+                raise Unavailable(detail)
+            if now_s >= deadline_s and not status.ready:
+                raise DeadlineExceeded(detail)
+            yield status
 
     @property
     def _is_owner(self) -> bool:
@@ -272,6 +280,8 @@ class Node(Generic[C_co]):
             members = dict(self.status().members)
         own_url = members.pop(self.config.id, None)
         urls = list(members.values())
+        if own_url is not None and own_url.startswith("https://"):  # some members may not have switched to TLS yet
+            urls = [url for url in urls if not in_the_clear(url)]
         if own_url is not None:
             has_assigned_port = self.url and own_url.endswith(":0")
             urls.insert(0, self.url if has_assigned_port else own_url)

@@ -325,6 +325,8 @@ class Member(_Response):
     - ``differs``: true if the member's state has diverged from that of the responding node.
     - ``clone_host``: the host of a second process that runs on a copy of the member's data directory. The responding
       node rejects its connections.
+    - ``configured_url``: the member's URL according to the configuration files, if that is not the stored ``url``.
+    - ``address_problem``: how its configured addresses differ from the stored ``url`` and ``peer``, and the remedy.
     - ``cannot_connect``: the members to which this member has no outgoing connection, each with the reason.
     - ``total_bytes``, ``free_bytes``: the size of the member's disk, and the space that the member can still use.
     - ``full``: true if the member's disk is full, so that it accepts no new data.
@@ -365,6 +367,8 @@ class Member(_Response):
     clock_ahead_ms: int | None = None
     leaving: bool = False
     clone_host: str | None = None
+    configured_url: str | None = None
+    address_problem: str | None = None
     erased_index: int | None = None
     erasing: str | None = None
     erasure_blocked: bool = False

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, Self, TypeAlias
 
 if TYPE_CHECKING:
     from raftfs.config import NodeConfig
-    from raftfs.server.consensus import Consensus
+    from raftfs.server.consensus import Consensus, PeerTransport
     from raftfs.server.service.cluster.status import ClusterView
 
 Role: TypeAlias = Literal["leader", "follower", "learner", "loading", "removed", "stopped"]
+
+_QUORUM_LOST: Final = (
+    "too many members have lost their data to be replaced: restore their directories, or run `raftfs cluster recover`"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +36,10 @@ class NodeStatus:
     """Whether the cluster has a quorum, and this node serves requests. It is what ``/readyz`` reports."""
     reason: str | None
     """Why the node is not ready, or None."""
+    needs_operator: bool = False
+    """Whether the node is not ready, and waiting for other members to start will not help. See ``reason``."""
+    address_problem: str | None = None
+    """How the configured addresses differ from those that the cluster has stored, and the remedy; or None."""
 
     @property
     def is_leader(self) -> bool:
@@ -52,12 +60,19 @@ class NodeStatus:
         return cls.inactive(config, "stopped", reason)
 
 
-def read_status(consensus: Consensus, cluster: ClusterView, active_format: int) -> NodeStatus:
+def read_status(consensus: Consensus, transport: PeerTransport, cluster: ClusterView, active_format: int) -> NodeStatus:
     raft = consensus.status()
     members = {member.id: member.url for member in cluster.members}
     problems = cluster.readiness_problems(active_format)
+    address_problems = cluster.address_problems
     if not raft.quorum and not raft.is_removed:
         problems += [f"{name}: {peer.outage}" for name, peer in raft.peers.items() if peer.outage]
+        if problems:
+            problems += address_problems
+        voters = consensus.configuration.voters
+        if 2 * sum(map(transport.has_lost_data_directory, voters)) >= len(voters):
+            problems.append(_QUORUM_LOST)
+    is_cut_off = bool(problems) and not raft.quorum and transport.needs_operator
 
     role: Role
     if raft.is_removed:
@@ -77,4 +92,6 @@ def read_status(consensus: Consensus, cluster: ClusterView, active_format: int) 
         members=members,
         ready=not problems,
         reason="; ".join(problems) or None,
+        needs_operator=raft.is_removed or is_cut_off,
+        address_problem="; ".join(address_problems) or None,
     )

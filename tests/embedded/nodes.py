@@ -7,12 +7,12 @@ import signal
 import subprocess
 import sys
 import textwrap
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from subprocess import PIPE
 
-from raftfs import NodeConfig
+from raftfs import Node, NodeConfig
 from raftfs.common.net.addresses import split_address
 from raftfs.config import MemberConfig
 from raftfs.errors import ConfigError
@@ -44,6 +44,23 @@ def configure(folder: Path, count: int = 1, *, is_secured: bool = False) -> list
             files = valid_certificate(folder / "ca", member.id).model_dump()
             keys |= {"peer_tls": files, "client_tls": files, "auth": AUTH}
         configs.append(NodeConfig(id=member.id, data_dir=folder / member.id, **keys))
+    return configs
+
+
+@asynccontextmanager
+async def run_ready(configs: list[NodeConfig]) -> AsyncIterator[list[Node]]:
+    async with AsyncExitStack() as stack:
+        nodes = [await stack.enter_async_context(Node(config)) for config in configs]
+        for node in nodes:
+            await node.wait_ready(WAIT_S)
+        yield nodes
+
+
+async def form_cluster(folder: Path, count: int) -> list[NodeConfig]:
+    """Return the configurations of a stopped cluster that has the file /a."""
+    configs = configure(folder, count)
+    async with run_ready(configs) as nodes, nodes[0].client() as fs:
+        await fs.write("/a", b"a", ack="all")
     return configs
 
 

@@ -427,6 +427,7 @@ def _cluster_status_lines(found: ClusterStatus) -> list[str]:
         *output.align_columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
         *([found.witness.describe()] if found.witness else []),
         *_cluster_problem_lines(found),
+        *(member.address_problem for member in found.members if member.address_problem),
         *(reader.describe() for reader in found.readers),
     ]
 

@@ -12,7 +12,7 @@ import asyncio
 import logging
 import random
 import ssl
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, Literal
@@ -34,6 +34,7 @@ from raftfs.limits import PEER_CONNECTIONS_MAX, PEER_FRAME_BYTES_MAX, PEER_HELLO
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.transport import clone_detection
+from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.consensus.transport.clone_detection import CloneGuard, LocalProcessIdentity, ProcessIdentity
 from raftfs.server.consensus.transport.compatibility import SupportedVersions, find_incompatibility, local_versions
 from raftfs.server.consensus.transport.link_state import BulkTransferState, OutageTracker
@@ -80,6 +81,8 @@ class PeerHello(msgspec.Struct, frozen=True):
     """the log position that the receiver's data directory is known to have reached"""
     paced: bool = False
     """whether the sender supports ``PacedConnection`` and the control channel"""
+    peer: str | None = None
+    """the sender's peer address according to its own configuration file"""
 
 
 class PeerWelcome(msgspec.Struct, frozen=True):
@@ -99,6 +102,12 @@ class PeerWelcome(msgspec.Struct, frozen=True):
     paced: bool = False
     removed: bool = False
     """whether the receiver is rejected, and a configuration that is newer than its own lacks its data directory"""
+    url: str | None = None
+    """the sender's URL according to its own configuration file"""
+    needs_operator: bool = False
+    """whether the receiver is rejected, and not merely as a new member that is about to be added"""
+    dials_elsewhere: bool = False
+    """whether the receiver is accepted, but the sender does not know it by the address in its hello"""
 
 
 class _Peer(msgspec.Struct):
@@ -121,6 +130,10 @@ class _Peer(msgspec.Struct):
     outage: OutageTracker = msgspec.field(default_factory=OutageTracker)
     rejection: str | None = None
     """why either side rejected the last connection attempt; None if it was not rejected"""
+    needs_operator: bool = False
+    """whether the last connection attempt was rejected for a reason that waiting does not remove"""
+    dials_elsewhere: bool = False
+    """as in its last ``PeerWelcome``"""
     empty_directory_uuid: str = ""
     """UUID of the data directory that the last connection attempt found at its address, if that had no data"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
@@ -150,8 +163,8 @@ class PeerTransport:
     ``roster`` lists the members to dial and to accept. ``listen`` is the peer port's ``host:port``. ``tls`` is None for
     plain TCP; otherwise each handshake uses its current contexts, which must check host names (client) and require
     certificates (server). ``redial_s`` is the initial and maximum reconnect backoff, which ends early if the peer
-    connects to this node. ``configured`` holds the configuration file's addresses. They are tried if the roster's fail,
-    so that members find each other after all addresses have changed; the handshake verifies the data directory.
+    connects to this node. ``addresses`` chooses where to dial, so that members find each other after all addresses have
+    changed; the handshake verifies the data directory.
     """
 
     def __init__(
@@ -163,7 +176,7 @@ class PeerTransport:
         tls: Contexts | None = None,
         versions: Callable[[], SupportedVersions] = local_versions,
         redial_s: tuple[float, float] = _REDIAL_BACKOFF_S,
-        configured: Mapping[str, str] | None = None,
+        addresses: AddressBook | None = None,
         resolver: Resolver = RESOLVER,
     ) -> None:
         self._me = roster.me
@@ -173,7 +186,7 @@ class PeerTransport:
         self._listen = split_address(listen)
         self._tls = tls
         self._redial_s, self._resolver = redial_s, resolver
-        self._configured_addresses = {name: split_address(address) for name, address in (configured or {}).items()}
+        self.addresses = addresses or AddressBook(roster.me)
         self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
         self._server: asyncio.Server | TlsListener | None = None
         self._is_stopped = False
@@ -231,6 +244,7 @@ class PeerTransport:
     def _drop_peer(self, peer: _Peer) -> None:
         """Close the connections with a member that was removed or whose address or data directory changed."""
         del self._peers[peer.id]
+        self.addresses.forget_announcements(peer.id)
         for task in peer.tasks:
             task.cancel()
             self._cancelled_tasks.add(task)
@@ -282,6 +296,27 @@ class PeerTransport:
         found = self._peers.get(peer)
         return found is not None and bool(found.uuid) and found.empty_directory_uuid not in ("", found.uuid)
 
+    @property
+    def needs_operator(self) -> bool:
+        """Whether this node could not be part of a quorum even if all silent members started. Any thread may ask."""
+        if self._roster.is_barred_from_founding:
+            return True
+        voters = self._roster.configuration.voters
+        peers = [peer for name in voters if (peer := self._peers.get(name)) is not None]
+        unusable = {peer.id for peer in peers if self._is_unusable(peer)}
+        if unusable and self._roster.index == 0:  # other empty nodes cannot admit this one to an existing cluster
+            unusable |= {peer.id for peer in peers if peer.empty_directory_uuid}
+        return len(voters - unusable) <= len(voters) // 2
+
+    def _is_unusable(self, peer: _Peer) -> bool:
+        if peer.raft is not None:
+            return peer.dials_elsewhere and "raft" not in peer.incoming
+        return peer.needs_operator or self.has_lost_data_directory(peer.id) or not self._addresses_to_dial(peer)
+
+    def _addresses_to_dial(self, peer: _Peer) -> list[tuple[str, int]]:
+        member = self._roster.other_members.get(peer.id)
+        return [] if member is None else [split_address(one) for one in self.addresses.peers_to_dial(member)]
+
     def clone_host(self, peer: str) -> str | None:
         found = self._peers.get(peer)
         return None if found is None else found.guard.host_of_clone
@@ -318,7 +353,10 @@ class PeerTransport:
         found = self._peers.get(peer)
         if found is None or (found.raft is not None and found.bulk is not None):
             return None
-        return found.rejection or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
+        if not (addresses := self._addresses_to_dial(found)):
+            return "the configuration does not list its address"
+        host, _ = addresses[0]
+        return found.rejection or found.outage.reason or f"still resolving or connecting to {host}"
 
     def set_handler(self, kind: str, handler: RequestHandler) -> None:
         """Register ``handler(peer, payload)`` for requests of ``kind``. Its RaftfsErrors reach the requester."""
@@ -383,7 +421,7 @@ class PeerTransport:
             connection.abort()
             return
         if (reason := self._check_hello(hello, connection)) is not None:
-            self._reject_hello(connection, reason, removed=self._is_from_removed_member(hello, connection))
+            self._reject_hello(connection, hello, reason)
             self._log_rejection(hello.sender, connection, reason)
         elif (peer := self._peers[hello.sender]).guard.may_be_clone(hello.instance):
             connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the hello before its response
@@ -399,7 +437,7 @@ class PeerTransport:
         """Accept the handshake of a member's new process if the member restarted; reject it if it is a clone."""
         host = _remote_host(connection)
         if await peer.guard.probe_for_clone(hello.instance, host):
-            self._reject_hello(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
+            self._reject_hello(connection, hello, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
         elif connection.closed or self._peers.get(peer.id) is not peer:
             connection.abort()
         else:
@@ -410,11 +448,18 @@ class PeerTransport:
         return PeerWelcome(None, self._versions(), roster.uuid, roster.is_fresh(), instance=self._instance.describe())
 
     def _reject_hello(
-        self, connection: Connection, reason: str, rival_uptime_s: float | None = None, *, removed: bool = False
+        self, connection: Connection, hello: PeerHello, reason: str, rival_uptime_s: float | None = None
     ) -> None:
         """Reject a handshake without revealing anything about the members."""
+        has_valid_names = self._check_names(hello, connection) is None
+        removed = has_valid_names and self._roster.has_removed(hello.sender, hello.uuid, hello.configuration_index)
+        is_joining = has_valid_names and hello.fresh and hello.sender not in self._roster.configuration.voters
         welcome = msgspec.structs.replace(
-            self._build_welcome(), refused=reason, rival_uptime_s=rival_uptime_s, removed=removed
+            self._build_welcome(),
+            refused=reason,
+            rival_uptime_s=rival_uptime_s,
+            removed=removed,
+            needs_operator=not is_joining,
         )
         connection.send(msgspec.msgpack.encode(welcome))
         connection.close()
@@ -424,10 +469,18 @@ class PeerTransport:
         roster = self._roster
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
+        member = roster.other_members[peer.id]
+        self.addresses.record_peer(member, hello.peer)
+        own = self.addresses.own
         welcome = msgspec.structs.replace(
-            self._build_welcome(), configuration_index=roster.index, configuration=roster.configuration,
-            positions=roster.positions.all(), paced=True,
-        )  # fmt: skip
+            self._build_welcome(),
+            configuration_index=roster.index,
+            configuration=roster.configuration,
+            positions=roster.positions.all(),
+            paced=True,
+            url=None if own is None else own.url,
+            dials_elsewhere=hello.peer not in (None, *self.addresses.peers_to_dial(member)),
+        )
         connection.send(msgspec.msgpack.encode(welcome))
         peer.guard.add_connection(connection, hello.instance, dialed=False)
         connection.paced = hello.paced
@@ -462,11 +515,6 @@ class PeerTransport:
         dialed_in, peer.dialed_in = peer.dialed_in, asyncio.Event()
         dialed_in.set()  # the member is up, so dial it now instead of waiting for the backoff
 
-    def _is_from_removed_member(self, hello: PeerHello, connection: Connection) -> bool:
-        if self._check_names(hello, connection) is not None:
-            return False
-        return self._roster.has_removed(hello.sender, hello.uuid, hello.configuration_index)
-
     def _check_names(self, hello: PeerHello, connection: Connection) -> str | None:
         """Return the reason to reject a handshake for its sender's certificate, its cluster or its receiver."""
         if self._tls is not None and hello.sender not in dns_names(connection.get_extra_info("peercert")):
@@ -488,18 +536,18 @@ class PeerTransport:
         if reason and self._roster.detect_outdated_configuration(
             hello.sender, hello.configuration_index, hello.receiver_uuid
         ):
-            trusted = hello.sender in self._configured_addresses and not self._roster.has_leader_contact()
-            if trusted and hello.sender not in self._handshake_tasks:
-                self._spawn_handshake_task(hello.sender, self._fetch_configuration_from(hello.sender))
+            address = self.addresses.configured_peer(hello.sender)
+            if address and not self._roster.has_leader_contact() and hello.sender not in self._handshake_tasks:
+                fetch = self._fetch_configuration_from(hello.sender, split_address(address))
+                self._spawn_handshake_task(hello.sender, fetch)
             return self._roster.outdated_reason
         if reason is None and any(peer.guard.must_yield_to_older_clone for peer in self._peers.values()):
             return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
         return reason
 
-    async def _fetch_configuration_from(self, name: str) -> None:
+    async def _fetch_configuration_from(self, name: str, address: tuple[str, int]) -> None:
         """Learn the current configuration through a handshake with a member that joined while this node was offline.
         That member is trusted because the configuration file lists it."""
-        address = self._configured_addresses[name]
         await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
 
     def _report_alive(self, peer: _Peer) -> None:
@@ -528,12 +576,12 @@ class PeerTransport:
             if channel == "control":
                 await peer.has_control.wait()
             dialed_in = peer.dialed_in
-            frames: _FrameQueue = asyncio.Queue()
-            connection = await self._dial(peer, peer.address, channel, frames)
-            other = self._configured_addresses.get(peer.id, peer.address)
-            if connection is None and peer.rejection is None and other != peer.address:
-                frames = asyncio.Queue()
-                connection = await self._dial(peer, other, channel, frames)
+            connection = None
+            for attempt, address in enumerate(self._addresses_to_dial(peer)):
+                frames: _FrameQueue = asyncio.Queue()
+                connection = await self._dial(peer, address, channel, frames, is_fallback=attempt > 0)
+                if connection is not None or peer.rejection is not None:
+                    break
             if connection is not None:
                 backoff.reset()
                 try:
@@ -550,7 +598,7 @@ class PeerTransport:
                     await dialed_in.wait()
 
     async def _dial(
-        self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _FrameQueue
+        self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _FrameQueue, *, is_fallback: bool = False
     ) -> PacedConnection | None:
         """Connect to a member at ``address`` and perform the handshake. Return None on failure, with ``peer.rejection``
         set if either side rejected the connection."""
@@ -565,23 +613,27 @@ class PeerTransport:
                 connection.abort()
             if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
                 raise
-            if address == peer.address:
+            if not is_fallback:
                 peer.empty_directory_uuid = ""
                 self._record_connect_failure(
-                    peer, (None if connection is None else connection.error) or error, started_s
+                    peer, address, (None if connection is None else connection.error) or error, started_s
                 )
             return None
-        if address == peer.address:
+        if not is_fallback:
             peer.empty_directory_uuid = welcome.uuid if welcome.fresh and welcome.refused is None else ""
-        if reason is not None and address != peer.address:  # another member may have taken over an old address
+        if reason is not None and is_fallback:  # another member may have taken over an old address
             connection.abort()
             return None
         if reason is not None and peer.rejection != reason:
             log.error("member %s %s: %s", peer.id, side, reason)
         peer.rejection = reason
+        peer.needs_operator = welcome.needs_operator
+        peer.dials_elsewhere = welcome.dials_elsewhere
         if reason is not None or self._peers.get(peer.id) is not peer:
             connection.abort()
             return None
+        if (member := self._roster.other_members.get(peer.id)) is not None:
+            self.addresses.record_url(member, welcome.url)
         self._roster.positions.merge(welcome.positions)  # detects a rollback, before this node sends anything
         peer.guard.add_connection(connection, welcome.instance, dialed=True)
         connection.frame_bytes_max, connection.paced = PEER_FRAME_BYTES_MAX, welcome.paced
@@ -636,22 +688,36 @@ class PeerTransport:
             raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
         _set_unacked_timeout(connection)
         roster = self._roster
+        own = self.addresses.own
         hello = PeerHello(
-            self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.is_fresh(),
-            instance=self._instance.describe(), configuration_index=roster.index, receiver_uuid=peer.uuid,
-            receiver_position=roster.positions.get(peer.uuid or peer.id), paced=True,
-        )  # fmt: skip
+            self._cluster_id,
+            self._me,
+            peer.id,
+            channel,
+            self._versions(),
+            roster.uuid,
+            roster.is_fresh(),
+            instance=self._instance.describe(),
+            configuration_index=roster.index,
+            receiver_uuid=peer.uuid,
+            receiver_position=roster.positions.get(peer.uuid or peer.id),
+            paced=True,
+            peer=None if own is None else own.peer,
+        )
         connection.send(msgspec.msgpack.encode(hello))
         if (raw := await frames.get()) is None:
             raise ConnectionError("the connection was closed during the peer handshake")
         return msgspec.msgpack.decode(raw, type=PeerWelcome)
 
-    def _record_connect_failure(self, peer: _Peer, error: BaseException, started_s: float) -> None:
+    def _record_connect_failure(
+        self, peer: _Peer, address: tuple[str, int], error: BaseException, started_s: float
+    ) -> None:
         """Log why a connection attempt failed. A TLS trust failure is logged once and shown as a rejection."""
-        host, port = peer.address
+        host, port = address
         reason = explain(error) if self._tls is not None else None
+        peer.needs_operator = reason is not None
         if reason is None:
-            peer.outage.record_failure(peer.id, peer.address, error, started_s)
+            peer.outage.record_failure(peer.id, address, error, started_s)
         else:
             if peer.rejection != reason:
                 log.error("cannot connect to member %s at %s:%d: %s", peer.id, host, port, reason)

@@ -208,6 +208,11 @@ class Roster:
             self.is_founder = True
 
     @property
+    def is_barred_from_founding(self) -> bool:
+        """Whether all bootstrap members were seen empty, although the cluster is known to have formed."""
+        return not self.may_vote and not self._may_become_founder and not self.awaited_bootstrap_members
+
+    @property
     def awaited_bootstrap_members(self) -> list[str]:
         """The members of the bootstrap configuration that have not yet connected with an empty data directory."""
         return sorted(self.configuration.ids - self._seen_empty - {self.me})

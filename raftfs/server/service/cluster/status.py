@@ -19,6 +19,7 @@ from raftfs.common.wording import plural
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.errors import RaftfsError
 from raftfs.server.consensus import MemberRecord
+from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
 from raftfs.server.service.context import ServiceContext
@@ -115,6 +116,7 @@ class ClusterView:
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
+        self.addresses = AddressBook(self.node_id)
         self.listen_problem: str | None = None
         self.encryption_problem: str | None = None  # as of the node's start
         self.permission_problem: Callable[[], str | None] = lambda: None
@@ -131,17 +133,23 @@ class ClusterView:
     @property
     def leader(self) -> models.LeaderRef | None:
         leader = self._consensus.leader_id
-        return next((models.LeaderRef(id=m.id, url=m.url) for m in self._members if m.id == leader), None)
+        return next((member for member in self.members if member.id == leader), None)
 
     @property
     def leader_url(self) -> str | None:
         """The leader's URL, if known. It is cheaper than ``leader.url``, because every forwarded write needs it."""
         leader = self._consensus.leader_id
-        return next((m.url for m in self._members if m.id == leader), None)
+        return next((self.addresses.url(m) for m in self._members if m.id == leader), None)
 
     @property
     def members(self) -> list[models.LeaderRef]:
-        return [models.LeaderRef(id=m.id, url=m.url) for m in self._members]
+        """The members that have a URL to which requests may go."""
+        urls = {member.id: self.addresses.url(member) for member in self._members}
+        return [models.LeaderRef(id=name, url=url) for name, url in urls.items() if url is not None]
+
+    @property
+    def address_problems(self) -> list[str]:
+        return [problem for member in self._members if (problem := self.addresses.describe_difference(member))]
 
     @property
     def _members(self) -> tuple[MemberRecord, ...]:
@@ -241,6 +249,8 @@ class ClusterView:
             id=member.id,
             url=member.url,
             peer=member.peer,
+            configured_url=self.addresses.changed_url(member),
+            address_problem=self.addresses.describe_difference(member),
             role=self._role(member),
             reachable=status is not None,
             lag=None if status is None else max(commit - status.applied_index, 0),

@@ -11,6 +11,7 @@ import pytest
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.transport import clone_detection
+from raftfs.server.consensus.transport.address_book import AddressBook
 from tests.server.consensus.harness.peers import retry_until_available
 from tests.support.polling import until
 from tests.support.ports import free_address
@@ -23,10 +24,13 @@ async def start() -> AsyncIterator[TransportFactory]:
     """Start the transport of ``me``, with ``members`` (id → address) as its configuration at ``index``."""
     async with AsyncExitStack() as stack:
 
-        async def start(me: str, members: dict[str, str], listen: str = "", index: int = 1, **more: Any) -> Any:
+        async def start(
+            me: str, members: dict[str, str], listen: str = "", index: int = 1, configured: dict[str, str] | None = None
+        ) -> Any:
             records = tuple(MemberRecord(name, address, "", f"uuid-{name}") for name, address in members.items())
             roster = Roster(me=me, uuid=f"uuid-{me}", configuration=Configuration(records), index=index)
-            transport = PeerTransport(roster=roster, cluster_id="c", listen=listen or members[me], **more)
+            addresses = AddressBook(me, [MemberRecord(name, peer, "") for name, peer in (configured or {}).items()])
+            transport = PeerTransport(roster=roster, cluster_id="c", listen=listen or members[me], addresses=addresses)
             await transport.start()
             stack.push_async_callback(transport.stop)
             return transport
