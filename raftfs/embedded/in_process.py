@@ -10,6 +10,7 @@ from contextlib import suppress
 from raftfs.common.fork_hooks import notice_fork
 from raftfs.common.net.addresses import split_address
 from raftfs.common.net.resolver import RESOLVER
+from raftfs.common.thread_pool import SERVER_THREADS
 from raftfs.config import NodeConfig
 from raftfs.embedded import forks
 from raftfs.server.data_directory import LOCK_FILE
@@ -32,7 +33,7 @@ class InProcessNode(Node):
             await self._add_listen_address(self.config.peer_address)
             await self.__aenter__()
         except BaseException:
-            forks.handlers.discard(self._release_in_fork)
+            self._clean_up()
             raise
         self._status_override = None
 
@@ -40,11 +41,16 @@ class InProcessNode(Node):
         try:
             await self.__aexit__()
         finally:
-            forks.handlers.discard(self._release_in_fork)
+            self._clean_up()
 
     def status(self) -> NodeStatus:
         notice_fork()
         return self._status_override or super().status()
+
+    def _clean_up(self) -> None:
+        forks.handlers.discard(self._release_in_fork)
+        if (pool := SERVER_THREADS.current()) is not None:
+            pool.stop_idle_threads()
 
     async def _add_listen_address(self, address: str) -> None:
         host, port = split_address(address)
