@@ -15,6 +15,9 @@ from tests.embedded.nodes import WAIT_S, configure, form_cluster, run_ready
 from tests.support.three_services import until
 from tests.system.security.token_requests import ROOT
 
+# The outcome is unknown if the time runs out during an attempt, and not between two.
+TIMED_OUT = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
+
 
 async def copy_new_cluster(folder: Path, count: int, **options) -> tuple[list[NodeConfig], list[NodeConfig]]:
     originals = await form_cluster(folder / "original", count)
@@ -65,10 +68,23 @@ async def test_partly_moved_or_partly_listed_copy_never_connects_to_the_original
             await fs.write("/a", b"b", ack="all")
         for config in (first, second.model_copy(update={"members": [second.me]})):
             async with Node(config) as node, node.client() as fs:
-                with pytest.raises((errors.Unavailable, errors.DeadlineExceeded)):
+                with pytest.raises(TIMED_OUT):
                     await fs.write("/a", b"c", timeout=1)
                 assert node.status().needs_operator == (config is not first)
     assert contacted == []
+
+
+async def test_copy_of_one_member_does_not_use_the_originals_that_its_file_lists(tmp_path: Path) -> None:
+    originals, (copy, _) = await copy_new_cluster(tmp_path, 2)
+    copy = copy.model_copy(update={"members": [copy.me, originals[1].me]})
+    async with run_ready(originals) as (original, _), original.client() as original_fs:
+        await original_fs.write("/a", b"original", ack="all")
+        async with Node(copy) as node, node.client() as fs:
+            with pytest.raises(TIMED_OUT):
+                await fs.write("/a", b"staging", timeout=2)
+            await until(lambda: node.status().needs_operator)
+            assert "is a clone" in node.status().reason
+        assert await original_fs.read("/a") == b"original"
 
 
 @pytest.mark.deep
@@ -81,6 +97,7 @@ async def test_members_move_one_by_one_although_the_other_files_stay_outdated(tm
         async with run_ready(others) as (other, _), Node(moved) as node, node.client() as fs:
             command = f"raftfs cluster move {new.id} --peer {new.me.peer}"
             assert command in node.status().reason
+            assert await fs.read("/a")
             if index == 0:
                 await until(lambda: node.status().needs_operator)
                 assert command in other.status().address_problem

@@ -77,17 +77,26 @@ class _NodeStats:
 
 class NodeDirectory:
     """The known nodes of one cluster. ``me``: this node's URL, which is never queried or picked. ``local`` and ``term``
-    return the leader and term known to this node. ``secure``: ignore remote addresses without TLS.
+    return the leader and term known to this node. ``members`` returns the URLs that it knows. ``secure``: ignore remote
+    addresses without TLS.
 
     A leader whose term is far below the newest term belongs to the cluster from before a recovery. It is never trusted,
     because the recovered cluster would not have the writes that it acknowledges.
     """
 
     def __init__(
-        self, upstream: Upstream, nodes: Iterable[str], *, me: str | None = None,
-        local: Callable[[], str | None] | None = None, term: Callable[[], int] = lambda: 0, secure: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        upstream: Upstream,
+        nodes: Iterable[str],
+        *,
+        me: str | None = None,
+        local: Callable[[], str | None] | None = None,
+        term: Callable[[], int] = lambda: 0,
+        secure: bool = False,
+        members: Callable[[], Iterable[str]] = tuple,
+    ) -> None:
         self._upstream, self._local_leader, self._own_term, self._requires_tls = upstream, local, term, secure
+        self._local_members = members
         self._own_url = me.rstrip("/") if me else None
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         """Tracks the recent latency of small requests: a node is slow only if it takes clearly longer."""
@@ -235,6 +244,8 @@ class NodeDirectory:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(self._next_search_s - loop.time())
         self._next_search_s = loop.time() + limits.ROUNDS_S_MIN
+        for url in filter(self.is_allowed_url, self._local_members()):
+            self._add_node(url)
         tasks = {asyncio.create_task(self._query_leader_with_timeout(url)): url for url in self._nodes}
         pending = set(tasks)
         hearsay: dict[str, int] = {}  # URL that other nodes name as the leader → its term

@@ -29,6 +29,7 @@ class AddressBook:
         self.own = self._configured.get(me)
         self._me = me
         self._abandoned: set[tuple[str, str]] = set()  # (name, stored peer), so it expires with ``cluster move``
+        self._unconfirmed: set[str] = set()  # members that have not moved along, and may reject this node as a clone
         # From each member's last handshake. None, from older releases, stands for the stored address.
         self._announced_peers: dict[str, str | None] = {}
         self._announced_urls: dict[str, str | None] = {}
@@ -47,7 +48,11 @@ class AddressBook:
         is_relocated = own is not None and own.uuid == uuid and own.peer != self.own.peer
         lines = []
         for member in stored.members:
-            if member.id == self._me or self.configured_peer(member.id) == member.peer:
+            if member.id == self._me:
+                continue
+            if self.configured_peer(member.id) == member.peer:
+                if is_relocated:
+                    self._unconfirmed.add(member.id)
                 continue
             line = f"{self.own.peer} does not use {member.peer} for {member.id}\n"
             if is_relocated or line in saved:
@@ -65,8 +70,9 @@ class AddressBook:
         self.log_difference(member)
 
     def record_url(self, member: MemberRecord, url: str | None) -> None:
-        """Record the URL of a member to which this node has connected; None from older releases."""
+        """Record the URL of a member that has accepted this node's connection; None from older releases."""
         self._announced_urls[member.id] = url
+        self._unconfirmed.discard(member.id)
         self.log_difference(member)
 
     def forget_announcements(self, name: str) -> None:
@@ -87,11 +93,17 @@ class AddressBook:
 
     def url(self, member: MemberRecord) -> str | None:
         """Return the URL for clients and for forwarding, or None if the only known one may lead to another store."""
+        if member.id in self._unconfirmed:
+            return None
         configured = self._configured.get(member.id)
         url = self._announced_urls.get(member.id, None if configured is None else configured.url)
         if url is not None and not _is_wildcard(url):
             return url
         return None if (member.id, member.peer) in self._abandoned else member.url
+
+    def configured_urls(self) -> list[str]:
+        """Return the URLs in the file, except for those that may lead to another store."""
+        return [member.url for member in self._configured.values() if member.id not in self._unconfirmed]
 
     def changed_url(self, member: MemberRecord) -> str | None:
         """Return ``url`` if it is not the stored one."""
