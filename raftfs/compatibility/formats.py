@@ -83,3 +83,4 @@ class Since:
     DIRECTORY_OWNERSHIP: Final = 9  # the commands for S3 keys preserve a directory's mode and owner
     PRUNING_NOTICES: Final = 9  # a record of the buckets whose history was pruned for space
     NAME_ENDS: Final = 9  # searches of a path's history skip, and no longer count, what cannot affect them
+    LOCK_GAPS: Final = 9  # a locked version that became current again records when it was not

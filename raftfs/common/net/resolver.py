@@ -17,12 +17,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from raftfs.common.fork_hooks import after_fork, notice_fork
-from raftfs.common.native_threads import (
-    CannotStartThread,
-    NativeThread,
-    native_reentrant_lock,
-    unpatched,
-)
+from raftfs.common.native_threads import CannotStartThread, NativeThread, native_reentrant_lock, unpatched
 from raftfs.common.net.addresses import is_ip_address
 
 log = logging.getLogger(__name__)

@@ -276,6 +276,9 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             PRIMARY KEY (directory, name, kind, revision)) WITHOUT ROWID""",
         "CREATE INDEX name_end_by_revision ON name_end (revision)",
         "ALTER TABLE pruning ADD COLUMN name_ends_after INTEGER NOT NULL DEFAULT 0",
+        # The revisions at which the path of a reinstated version may have had others, or NULL.
+        "ALTER TABLE locked_version ADD COLUMN gap_from INTEGER",
+        "ALTER TABLE locked_version ADD COLUMN gap_to INTEGER",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

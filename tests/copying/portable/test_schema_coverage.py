@@ -56,7 +56,7 @@ FILES = {
     "version": _VERSION,
     "kept_version": f"id path since until ended_ms removed origin version_id due_ms read_at {_VERSION}",
     "locked_version": f"id path origin since until ended_ms removed_at removed_ms {_VERSION} "
-    "mode retain_until_ms steady_end_ms default_from_ms legal_hold",
+    "mode retain_until_ms steady_end_ms default_from_ms legal_hold gap_from gap_to",
     "dirent_past": "parent name inode rev_from rev_to ended_ms gone",  # as far as S3 lists it or a snapshot has it
     "version_past": f"{_VERSION} rev_to ended_ms",  # likewise
     "marker_id": "revision id",

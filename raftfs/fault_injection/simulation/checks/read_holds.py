@@ -18,7 +18,6 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
-from raftfs.server.state.version_tables.locked_versions import find_locked_version_at
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 _RULE: Final = "read holds"
@@ -32,15 +31,9 @@ class ReadHoldChecker:
         self._added: set[c.ReadHold] = set()
         self._promised: set[c.ReadHold] = set()  # those of them that did not come too late
         self._imported: set[int] = set()  # these revisions also address a version that was never in the tree
-        self._current: set[tuple[str, int]] = set()  # each file's path, and the revision at which its data was written
-        self._reinstated: set[tuple[str, int]] = set()  # those that came back when a successor was permanently deleted
 
     def observe(self, command: c.Command, result: c.Result) -> None:
         self._imported.update(one.revision for one in self._files.inserted)
-        before = self._current
-        self._current = {(path, stat.contents_revision) for path, stat in self._files.files.items()}
-        if isinstance(command, c.Forget | c.DeleteKeys):
-            self._reinstated |= self._current - before
         if not isinstance(command, c.SetReadHolds) or result.code >= c.Code.NOT_FOUND or result.replayed:
             return
         self._added = self._added.union(command.added).difference(command.released)
@@ -83,20 +76,11 @@ class ReadHoldChecker:
         expected = self._expected_files(address)
         found = _list_revisions(reader, address)
         if found != {path: stat.revision for path, stat in expected.items()}:
-            if self._is_stand_in(reader, address):
-                raise Pruned("a locked version is returned in its place")
             raise Violation(_RULE, f"{address} has the versions {found}, but had {[*expected.values()]}")
         for path, stat in expected.items():
             data = self._files.read(reader, path, address.revision)
             if data != self._files.data_of(stat):
                 raise Violation(_RULE, f"{path} of {address} reads as {data!r}, not as {self._files.data_of(stat)!r}")
-
-    def _is_stand_in(self, reader: Reader, address: c.ReadHold) -> bool:
-        """A known defect: the lock of a reinstated version also spans the pruned revisions of its successors."""
-        stat = reader.stat(address.path, StoreRevision(address.revision))
-        if stat is None or (stat.path, stat.contents_revision) not in self._reinstated:
-            return False
-        return reader.run_query(find_locked_version_at, address.path, address.revision) is not None
 
 
 def _list_revisions(reader: Reader, address: c.ReadHold) -> dict[str, int]:

@@ -16,6 +16,7 @@ from raftfs.server.state.object_lock.directories import LockedDirectories
 from raftfs.server.state.object_lock_records import ObjectLock, Retention
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan
 from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.settings import load_settings
@@ -150,6 +151,9 @@ class LockedVersions:
             # Its kept row may have got an ID or other tags.
             self._update(row, inode=version.inode, content_type=version.content_type, metadata=version.metadata)
             release_delete_marker_id(self._db, row.removed_at)
+            if self._meta.format >= Since.LOCK_GAPS:
+                query = "UPDATE locked_version SET gap_from = coalesce(gap_from, ?), gap_to = ? WHERE id = ?"
+                self._db.execute(query, (row.until, self._meta.revision, row.id))
 
     def _combine(self, old: Protection, new: Protection) -> Protection:
         """Return a protection that is at least as strong as both."""
@@ -270,6 +274,7 @@ class LockedVersions:
             *removal,
             *span.version,
             *protection,
+            *self._gap_columns(path, span),
         )
         self._db.execute(f"INSERT INTO locked_version VALUES (NULL{', ?' * len(row)})", row)
         # This reference is the lock: pruning deletes the history without looking at this table.
@@ -284,6 +289,15 @@ class LockedVersions:
     def _set_protection(self, path: str, origin: int, protection: Protection) -> None:
         for row in rows_of_data(self._db, path, origin):
             self._update(row, **protection._asdict())
+
+    def _gap_columns(self, path: str, span: VersionSpan) -> tuple[int | None, ...]:
+        """The history lists a reinstated version at its first position, but other versions were current in between."""
+        if self._meta.format < Since.LOCK_GAPS:
+            return ()
+        hidden = find_forgotten_entry(self._db, path, span.revision)
+        if hidden is None or not span.since < hidden.reinstated_at < (span.until or INTEGER_MAX):
+            return None, None
+        return span.since + 1, hidden.reinstated_at
 
     def _update(self, row: LockedVersionRow, **columns: object) -> None:
         assignments = ", ".join(f"{column} = ?" for column in columns)

@@ -152,7 +152,7 @@ def _locked_version_from_row(row: tuple[Any, ...]) -> LockedVersionRow:
     version_start = LockedVersionRow._fields.index("version")
     protection_start = version_start + len(VersionRow._fields)
     version = VersionRow(*row[version_start:protection_start])
-    protection = Protection(*row[protection_start:])
+    protection = Protection(*row[protection_start : protection_start + len(Protection._fields)])
     return LockedVersionRow._make((*row[:version_start], version, protection))
 
 
@@ -199,9 +199,19 @@ def find_locked_version_at(db: sqlite3.Connection, path: str, revision: int) -> 
     before = select_locked_rows(db, clauses, path=path, at=revision)
     if before and find_import_address(db, path, before[0].origin):
         before = select_locked_rows(db, _NEWEST_NOT_IMPORTED_SQL, path=path, at=revision)
-    found = [row for row in before if row.until is None or revision < row.until]
+    found = [row for row in before if _was_current_at(db, row, revision)]
     found = found or rows_of_revision(db, path, revision) or rows_of_data(db, path, revision)
     return found[0].version if found else None
+
+
+def _was_current_at(db: sqlite3.Connection, row: LockedVersionRow, revision: int) -> bool:
+    """``revision`` must not precede the row's position."""
+    if row.until is not None and revision >= row.until:
+        return False
+    if active_format(db) < Since.LOCK_GAPS:
+        return True
+    query = "SELECT 1 FROM locked_version WHERE id = :id AND gap_from <= :at AND :at < gap_to"
+    return db.execute(query, {"id": row.id, "at": revision}).fetchone() is None
 
 
 def delete_positioned_row(db: sqlite3.Connection, contents: ContentRefCounts, kept: KeptRow) -> None:

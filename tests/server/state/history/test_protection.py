@@ -187,3 +187,18 @@ def test_lifecycle_rule_hides_a_version_at_once_and_requests_no_erasure(scene):
     assert [one.until for one in scene.driver.reader.history(FILE, limit=9).entries] == [None]
     scene.delete(Deletion.LIFECYCLE)
     assert not scene.driver.reader.run_query(find_next_erasure_batch)
+
+
+@pytest.mark.parametrize("is_locked_first", [True, False])
+def test_reinstated_locked_version_does_not_stand_in_for_its_pruned_successor(scene, is_locked_first):
+    driver = scene.driver
+    must(driver, c.ConfigureObjectLock("/logs"))
+    scene.end()
+    commands = [c.SetLegalHold(FILE, scene.old.revision, True), c.Forget(FILE, [scene.until])]
+    reinstated = must(driver, *(commands if is_locked_first else commands[::-1])).revision
+    must(driver, write(FILE, b"newest"))
+    scene.delete(Deletion.AGE)
+    assert scene.is_readable()
+    assert driver.read(FILE, reinstated) == b"old"
+    with pytest.raises(Pruned):
+        driver.read(FILE, scene.until)
