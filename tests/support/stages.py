@@ -121,6 +121,7 @@ STAGES = {
         "system/hosts/",
         "system/install/",
         "system/operations/",
+        "system/retention/",
         "system/security/",
         "system/smoke/test_mount.py",
         "system/tls/",
