@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from raftfs.models import PrunedEntry as PrunedEntry
     from raftfs.models import PrunedHistory as PrunedHistory
     from raftfs.models import Quota as Quota
+    from raftfs.models import ReaderReport as ReaderReport
     from raftfs.models import Removal as Removal
     from raftfs.models import RetentionMode as RetentionMode
     from raftfs.models import ScrubReport as ScrubReport
@@ -142,7 +143,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
-        PrunedEntry PrunedHistory WitnessReport
+        PrunedEntry PrunedHistory ReaderReport WitnessReport
     """,
     "raftfs.common.paths": "StorePath",
     "raftfs.embedded.node": "Node",
