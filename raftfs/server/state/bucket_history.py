@@ -17,7 +17,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.server.state.commands import NominatedVersion
 from raftfs.server.state.history.expendable import count_names, find_expendable_version, is_expendable_bucket
-from raftfs.server.state.history.protection import Deletion, Protections
+from raftfs.server.state.queries.protection import Deletion, Protections
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, load_meta

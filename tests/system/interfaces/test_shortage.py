@@ -22,7 +22,7 @@ _IGNORE_WINDOW = "RESPECTED[Deletion.EXPENDABLE][Protection.READ_WINDOW] = NEVER
 PLANTED: dict[str, list[SourceEdit]] = {
     PRUNED_IN_WINDOW: [
         ("server/service/garbage_collection/expendable_history.py", " - window_s * 1000", ""),
-        ("server/state/history/protection.py", "class Protections:", f"{_IGNORE_WINDOW}\nclass Protections:"),
+        ("server/state/queries/protection.py", "class Protections:", f"{_IGNORE_WINDOW}\nclass Protections:"),
     ],
     PRUNED_UNDER_HOLD: [("server/state/history/holding.py", "self._add(hold)", "pass")],
 }

@@ -8,7 +8,7 @@ import time
 
 from raftfs import LifecycleRule, limits
 from raftfs.models import Entry
-from raftfs.server.state.history.protection import Deletion
+from raftfs.server.state.queries.protection import Deletion
 from tests.system.retention.deployment import BUCKET, READ_WINDOW_S, RESERVE_BYTES, Site
 
 

@@ -9,7 +9,7 @@ def disable_protections() -> None:
     from raftfs.fault_injection.overrides import override
     from raftfs.server.chunks import ChunkStore
     from raftfs.server.service.garbage_collection.hold_publisher import HoldPublisher
-    from raftfs.server.state.history.protection import Protections
+    from raftfs.server.state.queries.protection import Protections
 
     async def publish_nothing(*_arguments, **_options) -> None:
         pass

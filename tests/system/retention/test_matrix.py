@@ -15,7 +15,7 @@ import pytest
 
 from raftfs.errors import Pruned
 from raftfs.models import Entry
-from raftfs.server.state.history.protection import Deletion, Protection
+from raftfs.server.state.queries.protection import Deletion, Protection
 from tests.support.byte_search import files_containing
 from tests.support.clusters import wait_until
 from tests.support.host_resources import MIB

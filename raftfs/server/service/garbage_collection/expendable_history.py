@@ -25,7 +25,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.bucket_history import Candidate, find_oldest_candidates, pruning_order, select_prunable
 from raftfs.server.state.commands import NominatedVersion, Placement, PruneExpendable
 from raftfs.server.state.history.expendable import count_names
-from raftfs.server.state.history.protection import read_window_s
+from raftfs.server.state.queries.protection import read_window_s
 from raftfs.server.state.rules import RULES
 from raftfs.server.state.space_usage import measure_expendable_histories
 from raftfs.server.state.storage.repacking import count_reclaimable_bytes

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.server.state.commands import UploadState, decode_result
-from raftfs.server.state.history.protection import erasable_sql
+from raftfs.server.state.queries.protection import erasable_sql
 from raftfs.server.state.tables.pieces import content_size
 from raftfs.server.state.version_tables.retained_versions import retaining_tables
 

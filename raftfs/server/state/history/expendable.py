@@ -19,7 +19,7 @@ from raftfs.server.state.commands import Code, NominatedVersion, PruneExpendable
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
-from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
+from raftfs.server.state.queries.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.queries.row_paths import NameRow, names_at
 from raftfs.server.state.rejections import check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX

@@ -27,7 +27,6 @@ from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.history.authorship_pruning import keep_author
-from raftfs.server.state.history.protection import Deletion, EndedRow, Protection, Protections
 from raftfs.server.state.queries.path_history import (
     NameBinding,
     PathHistory,
@@ -36,6 +35,7 @@ from raftfs.server.state.queries.path_history import (
     is_file_or_delete_marker,
     name_bindings,
 )
+from raftfs.server.state.queries.protection import Deletion, EndedRow, Protection, Protections
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import are_all_versions_kept, is_searched_by_kept_rows

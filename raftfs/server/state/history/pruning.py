@@ -26,8 +26,8 @@ from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
 from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, prune_indexes
-from raftfs.server.state.history.protection import Deletion, EndedRow, Protections, read_window_s
 from raftfs.server.state.queries.deleted_entries import prune_removals
+from raftfs.server.state.queries.protection import Deletion, EndedRow, Protections, read_window_s
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables import namespace

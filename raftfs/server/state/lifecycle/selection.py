@@ -16,7 +16,6 @@ from raftfs.common.buckets import VERSIONING_KEY
 from raftfs.common.lifecycle_rules import end_of_age_ms, matches
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
-from raftfs.server.state.history.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.queries.path_history import (
@@ -26,6 +25,7 @@ from raftfs.server.state.queries.path_history import (
     history_position,
     is_file_or_delete_marker,
 )
+from raftfs.server.state.queries.protection import Deletion, EndedRow, Protections
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
 from raftfs.server.state.tables import namespace

@@ -3,7 +3,7 @@
 The hold of a file is a row of ``read_hold`` with its own reference to the content, so the data outlasts every way of
 deleting the version. No history lists that row: it serves only reads of its path at its revision.
 
-The hold of a directory is a hidden snapshot whose name has the directory's path; see ``history.protection``.
+The hold of a directory is a hidden snapshot whose name has the directory's path; see ``queries.protection``.
 """
 
 from __future__ import annotations

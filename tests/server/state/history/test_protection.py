@@ -10,7 +10,7 @@ from raftfs.errors import Pruned
 from raftfs.server.state import commands as c
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.history.hold_effects import HoldEffects
-from raftfs.server.state.history.protection import RESPECTED, Deletion, Protection
+from raftfs.server.state.queries.protection import RESPECTED, Deletion, Protection
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.state.lifecycle_passes import run_pass, set_rule, wait
 
