@@ -19,6 +19,7 @@ from raftfs.common.net.addresses import in_the_clear
 from raftfs.config import NodeConfig
 from raftfs.config_warnings import find_node_warnings
 from raftfs.embedded.log_level import apply_log_level
+from raftfs.embedded.reloaders import choose_process
 from raftfs.embedded.supervisor import NodeProcess
 from raftfs.errors import ConfigError, DeadlineExceeded, Unavailable
 from raftfs.server.node_status import NodeStatus
@@ -96,7 +97,7 @@ class Node(Generic[C_co]):
 
     def __enter__(self) -> Node[Client]:
         with self._starting():
-            self._run = NodeProcess(self.config, self._probe_delay_s)
+            self._run = choose_process(self.config, self._probe_delay_s)
             self._run.start()
         return cast("Node[Client]", self)
 
