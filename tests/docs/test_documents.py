@@ -62,7 +62,6 @@ MAIN_PAGES = (
 """The pages that CI has time for."""
 
 TESTED_ELSEWHERE = {
-    "docs/examples/index.md": "tests/docs/test_example_programs.py",
     "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
     "docs/how-to/embedding.md": "tests/embedded/test_guide.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",

@@ -17,10 +17,7 @@ from pathlib import Path
 import pytest
 
 import raftfs
-from raftfs.errors import DeadlineExceeded, Unauthorized, Unavailable
 from raftfs.testing import LocalCluster
-from raftfs.testing.ports import free_block
-from tests.docs.conftest import DOCUMENTED_PORTS, ExampleRunner, translate_ports
 from tests.support.clusters import kill_all, run_cluster, start_all, wait_until
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
@@ -257,51 +254,3 @@ def test_leader_election(cluster: LocalCluster, fs: raftfs.Client, start: Start)
     tokens = [token for token, _ in log]
     assert tokens == sorted(tokens), "a deposed leader has written"
     assert len(set(log)) == len(set(tokens)) >= 3, "two leaders had the same token"
-
-
-@pytest.mark.cluster
-def test_embedded_nodes(start: Start, tmp_path: Path) -> None:
-    with closing(ExampleRunner(tmp_path)) as reader:
-        reader.run((EXAMPLES / "index.md").read_text(), "docs/examples/index.md")  # creates the certificates
-    source = translate_ports((EXAMPLES / "embedded_nodes.py").read_text(), DOCUMENTED_PORTS.start, free_block())
-    script = tmp_path / "embedded_nodes.py"
-    script.write_text(source)
-    urls = re.findall(r'url="(.+?)"', source)
-    pki = tmp_path / "pki"
-    incremented = "incremented the counter"
-
-    instances = {name: start(script, name) for name in ("n1", "n2")}
-    for instance in instances.values():
-        instance.wait_for("waiting for the cluster")
-
-    with raftfs.Client(urls, ca=pki / "ca.crt", cert=pki / "n1.crt", key=pki / "n1.key") as admin:
-        with pytest.raises((Unavailable, DeadlineExceeded)):
-            admin.stat("/", timeout=2)
-        instances["n3"] = start(script, "n3")
-        for instance in instances.values():
-            instance.wait_for(incremented)
-
-        with raftfs.Client(urls, ca=pki / "ca.crt") as anonymous, pytest.raises(Unauthorized):
-            anonymous.read("/app/counter")
-
-        leader = admin.admin.cluster.status().leader.id
-        killed = instances.pop(leader)
-        killed.kill()
-        for instance in instances.values():
-            instance.wait_for(incremented, instance.output.count(incremented) + 2)
-        instances[leader] = start(script, leader)
-        instances[leader].wait_for(incremented)
-
-        assert sorted(token.name for token in admin.admin.tokens.list()) == ["app-n1", "app-n2", "app-n3"]
-        assert admin.history.list("/app/counter").versions[0].author.name.startswith("app-")
-
-        def count_reported() -> int:
-            return sum(instance.output.count(incremented) for instance in (killed, *instances.values()))
-
-        at_least = count_reported()
-        counter = int(admin.read("/app/counter"))
-        # Each process may have made one increment that it has not reported.
-        assert at_least <= counter <= count_reported() + len(instances) + 1
-
-    for instance in instances.values():
-        instance.stop()

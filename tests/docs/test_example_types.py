@@ -19,7 +19,7 @@ strict = True
 mypy_path = {root}
 follow_imports = silent
 # Third-party packages that have no type information, or that the development environment does not install.
-[mypy-boto3.*,botocore.*,dask.*,deltalake.*,duckdb.*,fsspec.*,numpy.*,obstore.*,pandas.*,polars.*,pyarrow.*,store,upath.*,uvicorn.*,xarray.*,zarr.*]
+[mypy-boto3.*,botocore.*,dask.*,deltalake.*,duckdb.*,fsspec.*,gunicorn.*,numpy.*,obstore.*,pandas.*,polars.*,pyarrow.*,upath.*,xarray.*,zarr.*]
 ignore_missing_imports = True
 """
 
@@ -48,7 +48,7 @@ def test_all_python_examples_pass_strict_type_checking(tmp_path: Path) -> None:
             pages[module] = str(page.relative_to(ROOT))
             (tmp_path / module).write_text(source, encoding="utf-8")
     assert len(pages) >= 5
-    programs = sorted((ROOT / "docs/examples").glob("*.py"))
+    programs = sorted((ROOT / "docs/examples").rglob("*.py"))
     (tmp_path / "mypy.ini").write_text(CONFIG.format(root=ROOT), encoding="utf-8")
     command = [sys.executable, "-m", "mypy", "--config-file", "mypy.ini", *pages, *programs]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)

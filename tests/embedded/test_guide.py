@@ -1,4 +1,4 @@
-"""The programs of docs/how-to/embedding.md work, in the real web servers and as a PyInstaller executable."""
+"""The programs of docs/how-to/embedding.md work on one node, in real web servers and as a PyInstaller executable."""
 
 from __future__ import annotations
 
@@ -6,36 +6,45 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import closing, suppress
-from http.client import HTTPConnection
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from raftfs.testing.ports import free_block, is_port_free
-from tests.docs.conftest import DOCUMENTED_PORTS, code_blocks, translate_ports
+from tests.embedded.guide import Reader, node_pid
 from tests.embedded.nodes import PRELUDE, WAIT_S, child_pids, configure, is_released
 from tests.support.clusters import wait_until
-from tests.support.processes import background_process
-from tests.support.repository import ROOT
 
-WSGI_APP = """
-import os, store
-fs = store.node.client()
-def app(environ, start_response):
-    fs.append("/visits", b".")
-    assert store.node.wait_ready().is_leader
-    start_response("200 OK", [])
-    return [b"%d" % os.getpid()]
+pytestmark = pytest.mark.cluster
+
+DJANGO_URLS = """
+import store
+from django.http import HttpResponse
+from django.urls import path
+from django.views.decorators.csrf import csrf_exempt
+@csrf_exempt
+def visit(request):
+    return HttpResponse(f"visit {store.client().append('/visits', b'.').size}")
+def health(request):
+    return HttpResponse(store.node.status().reason or "ok")
+urlpatterns = [path("visits", visit), path("health", health)]
 """
 ASGI_APP = """
-import os, store
+import store
 async def app(scope, receive, send):
     assert scope["type"] == "http"
     async with store.node.async_client() as fs:
         await fs.append("/visits", b".")
     await send({"type": "http.response.start", "status": 200})
-    await send({"type": "http.response.body", "body": b"%d" % os.getpid()})
+    await send({"type": "http.response.body", "body": b"ok"})
+"""
+UVICORN_MAIN = """
+import sys, uvicorn
+if __name__ == "__main__":
+    import store
+    with store.running():
+        uvicorn.run("app:app", port=int(sys.argv[1]), workers=2)
 """
 FROZEN_APP = """
 import io, urllib.request, PIL.Image
@@ -50,65 +59,84 @@ with raftfs.Node(config) as node, node.client() as fs:
 
 
 @pytest.fixture
-def ports(tmp_path: Path) -> dict[int, int]:
-    """Saves each block under the name in its first line, or else in main.py. Maps documented ports to real ones."""
-    first = free_block()
-    page = translate_ports((ROOT / "docs/how-to/embedding.md").read_text(), DOCUMENTED_PORTS.start, first)
-    for block in code_blocks(page):
-        name = block.text.split()[1] if block.text.startswith("# ") else "main.py"
-        with (tmp_path / name).open("a") as file:
-            file.write(block.text)
-    return {port: first + offset for offset, port in enumerate(DOCUMENTED_PORTS)}
-
-
-def visit(port: int) -> int | None:
-    """Return the process ID of the worker that has responded."""
-    with suppress(ConnectionError), closing(HTTPConnection("127.0.0.1", port, WAIT_S)) as connection:
-        connection.request("GET", "/")
-        with connection.getresponse() as response:
-            assert response.status == 200
-            return int(response.read())
-    return None
+def reader(tmp_path: Path) -> Iterator[Reader]:
+    with closing(Reader(tmp_path)) as reader:
+        (configuration,) = reader.blocks("toml")
+        (tmp_path / "node.toml").write_text(configuration)
+        yield reader
 
 
 @pytest.mark.deep
-@pytest.mark.usefixtures("ports")
-def test_scripts(tmp_path: Path) -> None:
-    output = subprocess.check_output([sys.executable, "main.py"], cwd=tmp_path, timeout=WAIT_S)
-    assert output == b"leader n1 True\n"
+def test_scripts(tmp_path: Path, reader: Reader) -> None:
+    (tmp_path / "main.py").write_text("".join(reader.blocks("python")))
+    assert reader.run("python main.py") == "leader n1 True"
 
 
-@pytest.mark.parametrize(
-    "server",
-    [
-        "gunicorn",
-        pytest.param("gunicorn --preload --threads 2", marks=pytest.mark.deep),
-        pytest.param("gunicorn --worker-class gevent", marks=pytest.mark.deep),
-        pytest.param("uvicorn", marks=pytest.mark.deep),
-    ],
-)
-def test_workers_share_a_node(tmp_path: Path, ports: dict[int, int], server: str) -> None:
-    if server == "uvicorn":
-        (tmp_path / "app.py").write_text(ASGI_APP)
-        command = [sys.executable, "serve.py"]
-    else:
-        (tmp_path / "app.py").write_text(WSGI_APP)
-        command = [sys.executable, "-P", "-m", *server.split(), "--bind", f"127.0.0.1:{ports[7408]}", "app:app"]
-    if "gevent" in server:
-        hooks = tmp_path / "gunicorn.conf.py"
-        hooks.write_text("import gevent.monkey; gevent.monkey.patch_all()\n" + hooks.read_text())
-    log = tmp_path / "log"
-    environment = {**os.environ, "HOME": str(tmp_path), "XDG_RUNTIME_DIR": str(tmp_path)}  # gunicorn's control socket
-    with log.open("w") as file, background_process(command, cwd=tmp_path, env=environment, stderr=file) as process:
-        wait_until("a response", lambda: process.poll() is not None or visit(ports[7408]))
-        assert process.poll() is None, log.read_text()
-        if server != "uvicorn":  # it abandons the replacement on a slow machine
-            before = child_pids(process.pid)
-            process.send_signal(signal.SIGHUP)
-            wait_until("a new worker", lambda: visit(ports[7408]) not in {None, *before})
-    assert process.returncode == 0, log.read_text()
-    assert "raftfs" not in log.read_text()
-    assert is_port_free(ports[7405])
+@pytest.mark.parametrize("framework", ["flask", pytest.param("django", marks=pytest.mark.deep)])
+def test_node_survives_a_reload_and_its_failure_ends_the_server(tmp_path: Path, reader: Reader, framework: str) -> None:
+    create_token, command = reader.blocks("sh")[1].splitlines()
+    reader.run(create_token)
+    source = tmp_path / "app.py"
+    if framework == "django":
+        reader.run("django-admin startproject shop .")
+        source = tmp_path / "shop/urls.py"
+        source.write_text(DJANGO_URLS)
+        beginning, _ = (tmp_path / "manage.py").read_text().split("if __name__")
+        (tmp_path / "manage.py").write_text(beginning + reader.blocks("py")[0])
+        command = "python manage.py runserver 7408"
+    server = reader.start(command)
+    reader.wait_for_health("ok")
+    assert reader.visit() == 1
+    node = node_pid(server)
+    (program,) = child_pids(server) - {node}
+
+    def has_reloaded() -> bool:
+        source.touch()  # repeatedly, because the reloader may not have seen the file yet
+        return program not in child_pids(server)
+
+    reader.run(f"""sed -i 's/"ok/"edited/' {source}""")
+    wait_until("the reload", has_reloaded, WAIT_S)
+    reader.wait_for_health("edited")
+    assert reader.visit() == 2
+    assert node_pid(server) == node
+
+    os.kill(node, signal.SIGKILL)
+    assert reader.exit_status(server) == 1
+    wait_until("the end of the reloaded program", lambda: reader.request("GET", "/health") is None)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("options", ["", "--preload --threads 2", "--worker-class gevent"])
+def test_node_survives_the_signals_of_gunicorn(reader: Reader, options: str) -> None:
+    if "gevent" in options:
+        reader.run("sed -i '1i import gevent.monkey; gevent.monkey.patch_all()' app.py")
+    reader.run("raftfs token generate app.token")
+    server = reader.start(f"python app.py --workers 2 --bind 127.0.0.1:7408 {options} app:app")
+    reader.wait_for_health("ok")
+    node = node_pid(server)
+    workers = child_pids(server) - {node}
+
+    reader.run("""sed -i 's/"ok/"edited/' app.py""")
+    os.kill(server, signal.SIGHUP)
+    wait_until("the end of the old workers", lambda: not workers & child_pids(server), WAIT_S)
+    reader.wait_for_health("ok" if "--preload" in options else "edited")
+    assert "Traceback" not in reader.logs()
+
+    os.kill(server, signal.SIGUSR2)
+    wait_until("the failure of the new main process", lambda: "is in use" in reader.logs(), WAIT_S)
+    assert reader.visit() == 1
+    assert node_pid(server) == node
+    reader.stop()
+    assert not Path(f"/proc/{node}").exists()
+
+
+@pytest.mark.deep
+def test_workers_of_uvicorn_share_the_node(tmp_path: Path, reader: Reader) -> None:
+    (tmp_path / "app.py").write_text(ASGI_APP)
+    (tmp_path / "main.py").write_text(UVICORN_MAIN)
+    reader.start("python main.py 7408")
+    reader.wait_for_health("ok")
+    reader.stop()
 
 
 @pytest.mark.deep
