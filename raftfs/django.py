@@ -29,6 +29,7 @@ from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload, StagedBody
 from raftfs.common import paths
 from raftfs.common.paths import StorePath
+from raftfs.common.redaction import redact_keywords
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound
 
 __all__ = ["Storage"]
@@ -48,6 +49,7 @@ class Storage(storage.Storage):
     def __init__(
         self, location: StorePath = "/", base_url: str | None = None, allow_overwrite: bool = False, **options: Any
     ) -> None:
+        redact_keywords(options)
         self.location, self.allow_overwrite = paths.normalize(location), allow_overwrite
         self.client = connect(**options)
         if base_url is None:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 
 from raftfs.client import AsyncClient
 from raftfs.common.net.tokens import make_token
+from raftfs.common.redaction import redact
 from raftfs.interfaces.csi.existing_directories import SECRET_PREFIX, TOKEN_PREFIX
 from raftfs.interfaces.csi.kubernetes import Kubernetes
 from raftfs.interfaces.csi.volumes import TOKEN_KEY
@@ -31,11 +32,11 @@ async def reconcile_directory_tokens(
     for name, grant in grants.items():
         secret = await api.get(f"{secrets}/{SECRET_PREFIX}{name}")
         if secret is not None and name in registered:  # running mounts keep their token, and follow a changed grant
-            token = base64.b64decode(secret["data"][TOKEN_KEY]).decode()
+            token = redact(base64.b64decode(secret["data"][TOKEN_KEY]).decode())
         else:  # a revoked token is never registered again
             if secret is not None:
                 await api.delete(f"{secrets}/{SECRET_PREFIX}{name}", uid=secret["metadata"]["uid"])
-            token = make_token()
+            token = redact(make_token())
             data = {TOKEN_KEY: base64.b64encode(token.encode()).decode()}
             await api.create(secrets, {"metadata": {"name": SECRET_PREFIX + name}, "data": data, "immutable": True})
         await client.admin.tokens.create(TOKEN_PREFIX + name, [grant], token=token, replace=True)

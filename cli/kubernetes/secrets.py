@@ -13,6 +13,7 @@ from typing import Any, Final
 from raftfs import limits
 from raftfs.common.disk.private_files import create_durably
 from raftfs.common.net import certificates, tokens
+from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
 
 _TOKENS: Final = ("admin", "backup", "csi", "prometheus", "s3", "webdav")
@@ -41,7 +42,7 @@ def build_secrets(
         on_create(certificates.make_ca(folder))
     for file in [f"{token}.token" for token in _TOKENS] + [f"{key}.secret" for key in s3_keys]:
         if not (path := folder / file).exists():
-            secret = tokens.make_token() if path.suffix == ".token" else tokens.make_s3_secret()
+            secret = redact(tokens.make_token() if path.suffix == ".token" else tokens.make_s3_secret())
             create_durably(path, f"{secret}\n".encode())
             on_create(path)
     credentials = {f"{token}.token": tokens.read_token(f"@{folder / token}.token") for token in _TOKENS}

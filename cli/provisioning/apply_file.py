@@ -27,6 +27,7 @@ from raftfs.common.net.tokens import (
     digest_of,
     read_secret_file,
 )
+from raftfs.common.redaction import redact
 from raftfs.config import ConfigModel
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
@@ -274,7 +275,7 @@ class _S3KeySpec(_CredentialSpec):
 
     def load_secret(self, base: Path) -> None:
         """Read the secret. A relative ``secret_file`` is below ``base``. Raises ConfigError."""
-        self._secret = self._read_secret(base, self.target)
+        self._secret = redact(self._read_secret(base, self.target))
         if not CHOSEN_S3_SECRET.fullmatch(self._secret):
             raise ConfigError(f"{self.target}: {self.secret_file or self.secret_env}: {CHOSEN_S3_SECRET_RULE}")
 
@@ -291,7 +292,7 @@ class TokenSpec(_CredentialSpec):
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
 
     def load_secret(self, base: Path) -> None:
-        self._secret = self._read_secret(base, f"token {self.name}").strip()
+        self._secret = redact(self._read_secret(base, f"token {self.name}").strip())
         if digest_of(self._secret) is None:
             source = self.secret_file or self.secret_env
             raise ConfigError(

@@ -12,6 +12,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
 from raftfs.common.net.tokens import digest_of
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
+from raftfs.common.redaction import redact
 from raftfs.models import TokenEntry, TokenList
 from raftfs_cli.provisioning import legacy
 from raftfs_cli.provisioning.apply_file import (
@@ -60,7 +61,7 @@ class CredentialReconciler:
             return
         if not found.s3:
             raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
-        secret = await _unless_missing(self._client.admin.tokens.s3_secret(spec.id))  # an expired key has none
+        secret = redact(await _unless_missing(self._client.admin.tokens.s3_secret(spec.id)))  # an expired key has none
         other_differences = _compare_limits(found, spec)
         if secret not in (None, spec.secret) and not any(other_differences.values()):
             await self._rotate_key(spec, write)

@@ -13,6 +13,7 @@ from raftfs.client.options import Options
 from raftfs.common.http.monitoring.audit import UnauthorizedByGateway
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import digest_of
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.models import Whoami
 
@@ -45,7 +46,8 @@ class CallerAuthenticator:
     async def authenticate(self, authorization: str) -> tuple[GatewayClient, str]:
         """Return a client that sends the token in the Authorization header, and a caller ID derived from that token.
         The ID is empty without a token; nodes with access control reject such callers. Raises Unauthorized."""
-        token = None if self._is_unencrypted else _extract_token(authorization)
+        authorization = redact(authorization)
+        token = None if self._is_unencrypted else redact(_extract_token(authorization))
         digest = None if token is None else digest_of(token)
         if digest is not None:  # so it is a literal token, and names no file
             return self._client.acting_as(Credentials(token)), digest.hex()[:16]
@@ -56,6 +58,7 @@ class CallerAuthenticator:
 
     async def verify(self, authorization: str) -> Whoami:
         """Have the nodes identify a caller. Raises Unauthorized, and Unavailable."""
+        authorization = redact(authorization)
         store, _ = await self.authenticate(authorization)
         return await store.auth.whoami()
 
@@ -76,6 +79,7 @@ class CallerAuthenticator:
 def _extract_token(authorization: str) -> str | None:
     """Return the bearer token or the Basic authentication password (ignoring the user name), or None."""
     scheme, _, given = authorization.strip().partition(" ")
+    given = Secret(given)
     if scheme.lower() == "bearer":
         return given.strip()
     if scheme.lower() != "basic":

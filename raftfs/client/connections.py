@@ -36,6 +36,9 @@ class Connection(NamedTuple):
     def __repr__(self) -> str:
         return f"<Connection {self.name} to {', '.join(self.endpoints)}>"
 
+    def __sentry_repr__(self) -> str:
+        return repr(self)  # see ``Redacted``
+
 
 class SavedConnections:
     """The contents of the connections file. ``default`` is the name that ``raftfs connection use`` has chosen."""

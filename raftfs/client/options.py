@@ -23,6 +23,7 @@ from raftfs.client.environment import (
 )
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import absolute_token_reference, read_jwt, read_token
+from raftfs.common.redaction import RedactedDict, Secret, redact
 from raftfs.compatibility.earlier_methods import earlier_name
 from raftfs.compatibility.earlier_names import EarlierNames
 from raftfs.errors import ConfigError, InvalidRequest
@@ -62,6 +63,9 @@ class Options:
     connection: str | None = None
 
     def __post_init__(self) -> None:
+        for name in ("token", "jwt"):  # callers may serialize these fields
+            if isinstance(getattr(self, name), Secret):
+                object.__setattr__(self, name, str(getattr(self, name)))
         if self.key is not None and self.cert is None:
             raise ConfigError("key requires cert: pass the client certificate that the key belongs to")
         for name in ("deadline_s", "attempt_s", "connect_s"):
@@ -78,7 +82,7 @@ class Options:
     def read_token(self) -> str | None:
         """Return the access token, reading it from its file if one is configured. Raises ConfigError if the file
         contains no token."""
-        return None if self.token is None else read_token(self.token)
+        return None if self.token is None else str(read_token(self.token))
 
 
 class Configured(EarlierNames):
@@ -101,6 +105,8 @@ class Configured(EarlierNames):
     ) -> None:
         """Arguments that are None come from the connection or, if URLs select the cluster, from the environment.
         ``key`` does so only if ``cert`` does too, and ``token`` and ``jwt`` only if both are None."""
+        token = redact(token)
+        jwt = redact(jwt)
         defaults = _choose_defaults(endpoints, connection)
         if ca is None:
             ca = defaults.ca
@@ -109,11 +115,12 @@ class Configured(EarlierNames):
             key = defaults.key
         ca, cert, key = (None if path is None else os.path.abspath(path) for path in (ca, cert, key))
         if token is None and jwt is None:
-            token = defaults.token
-            jwt = defaults.jwt
+            token = redact(defaults.token)
+            jwt = redact(defaults.jwt)
         for name, given in (("token", token), ("jwt", jwt)):
             if not isinstance(given, str | None):
-                raise ConfigError(f"{name} must be a str, not {type(given).__name__}")
+                kind = bytes if isinstance(given, bytes) else type(given)  # not the redacted subclass
+                raise ConfigError(f"{name} must be a str, not {kind.__name__}")
         token = None if token is None else absolute_token_reference(token)
         jwt = None if jwt is None or token is not None else absolute_token_reference(jwt)
         urls = resolve_endpoints(defaults.endpoints)
@@ -125,7 +132,7 @@ class Configured(EarlierNames):
     @classmethod
     def _from_options(cls, options: Options) -> Self:
         """Return a client with this configuration."""
-        arguments = asdict(options)
+        arguments = RedactedDict(asdict(options))
         if options.connection is not None:  # neither the environment nor the connections file may add to it
             arguments["connection"] = Connection(options.connection, arguments.pop("endpoints"))
         return cls(**arguments)

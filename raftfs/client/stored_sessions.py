@@ -15,6 +15,7 @@ from typing import NamedTuple
 from raftfs.client import environment
 from raftfs.common.disk.private_files import replace_private
 from raftfs.common.net.tokens import digest_of
+from raftfs.common.redaction import RedactedDict
 from raftfs.errors import ConfigError
 
 
@@ -30,6 +31,9 @@ class StoredSession(NamedTuple):
 
     def __repr__(self) -> str:
         return f"<StoredSession for {', '.join(self.endpoints)}>"
+
+    def __sentry_repr__(self) -> str:
+        return repr(self)  # see ``Redacted``
 
     def applies_to(self, endpoints: Iterable[str], cert: str | None, connection: str | None = None) -> bool:
         """A token overrides a certificate, so a client with another certificate must not send the session."""
@@ -72,7 +76,7 @@ def _file(session: StoredSession) -> Path:
 
 def _load(file: Path) -> StoredSession | None:
     try:
-        fields = {"connection": None} | json.loads(file.read_bytes())
+        fields = RedactedDict({"connection": None} | json.loads(file.read_bytes()))
         session = StoredSession(*(fields[name] for name in StoredSession._fields))
         is_valid = all(isinstance(text, str) for text in (session.cluster, *session.endpoints))
         return session if is_valid and digest_of(session.token) else None

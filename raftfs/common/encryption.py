@@ -15,6 +15,7 @@ from pyrage import x25519
 
 from raftfs.common.disk import fsync
 from raftfs.common.disk.private_files import open_private
+from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import AlreadyExists, InvalidRequest
 
 _IDENTITY_PREFIX: Final = "AGE-SECRET-KEY-"
@@ -39,6 +40,7 @@ def _parse_recipient(text: str) -> x25519.Recipient:
 
 def encrypt(data: bytes, recipients: Sequence[str]) -> bytes:
     """Encrypt data so that the identity of any of the recipients can decrypt it. Raises InvalidRequest."""
+    data = redact(data)
     encrypted: bytes = pyrage.encrypt(data, [_parse_recipient(text) for text in recipients])
     return encrypted
 
@@ -50,8 +52,8 @@ class Identities:
         """Raises InvalidRequest, OSError."""
         self.path = path
         with path.open("rb") as file:
-            text = file.read(_IDENTITY_FILE_BYTES_MAX).decode(errors="replace")
-        lines = [line.strip() for line in text.splitlines()]
+            text = Secret(file.read(_IDENTITY_FILE_BYTES_MAX).decode(errors="replace"))
+        lines = [Secret(line.strip()) for line in map(Secret, text.splitlines())]
         try:
             self._keys = [x25519.Identity.from_str(line) for line in lines if line and not line.startswith("#")]
         except pyrage.IdentityError:
@@ -69,7 +71,7 @@ class Identities:
     def decrypt(self, encrypted: bytes) -> bytes:
         """Raises InvalidRequest if none of the keys fits, or the data was altered."""
         try:
-            data: bytes = pyrage.decrypt(encrypted, self._keys)
+            data: bytes = SecretBytes(pyrage.decrypt(encrypted, self._keys))
         except pyrage.DecryptError as error:
             raise InvalidRequest(f"cannot decrypt with the identity file {self.path}: {error}") from None
         return data

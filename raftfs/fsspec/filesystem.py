@@ -44,6 +44,7 @@ from raftfs.client.threads import run_in_thread
 from raftfs.client.time_parsing import Moment, may_be_snapshot_name, to_past_datetime
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings, windows_paths
+from raftfs.common.redaction import RedactedDict, redact_keywords
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import (
     ConfigError,
@@ -85,6 +86,7 @@ class _InstanceCacheMeta(type(AsyncFileSystem)):  # type: ignore[misc]
     """A metaclass that bypasses fsspec's instance cache if ``at`` is given, as its revision can change over time."""
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        options = RedactedDict(options)  # with redacted values, all tokens would share one cached instance
         if options.get("at") is not None:
             options["skip_instance_cache"] = True
         return super().__call__(*arguments, **options)
@@ -125,6 +127,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         revision: StoreRevision | None = None,
         **options: Any,
     ) -> None:
+        redact_keywords(options)
         settings = {name: options.pop(name) for name in _CLIENT_OPTIONS & options.keys()}
         if unknown := options.keys() - _FSSPEC_OPTIONS:
             raise TypeError(f"raftfs:// has no storage option {', '.join(sorted(unknown))}")
@@ -153,7 +156,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
         found = self.client.options
-        known: dict[str, Any] = {name: getattr(found, name) for name in ("ca", "cert", "key", "token", "jwt")}
+        known = RedactedDict({name: getattr(found, name) for name in ("ca", "cert", "key", "token", "jwt")})
         if found.connection is not None:  # the other process may lack the connection
             known |= {"endpoints": None, "connection": Connection(found.connection, found.endpoints)}
         elif self.host is None:
@@ -162,8 +165,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             known["host"] = urls.with_ports(self.host)
         if self._point_in_time is None or isinstance(self._point_in_time, int):
             return make_instance, (type(self), (), {**self.storage_options, **known})
-        options = {**self.storage_options, **known, "at": self._point_in_time}
-        return make_instance, (type(self), (), options), {"_revision": self._revision, "_created_at": self._created_at}
+        options = RedactedDict({**self.storage_options, **known, "at": self._point_in_time})
+        return (
+            make_instance,
+            (type(self), (), dict(options)),
+            {"_revision": self._revision, "_created_at": self._created_at},
+        )
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Only a filesystem with ``at`` has a state. Its copies are not cached, so they borrow the connections of one

@@ -560,7 +560,7 @@ class TokenRequest(_Request):
     certificate: bool = False
     expires_s: _Seconds | None = None
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
-    s3_secret: str | None = None
+    s3_secret: str | None = Field(default=None, repr=False)
     replace: bool | None = None
     rotate: bool | None = None
     issuer: bool | None = None
@@ -580,7 +580,7 @@ class S3Secret(_Response):
     derived from the key's ID too. ``restriction``: "policy" if the key's grants can change, as those of a user do;
     "actions" if they are fixed and list actions; null if they are fixed roles."""
 
-    secret: str
+    secret: str = Field(repr=False)
     chosen: bool = False
     restriction: KeyRestriction | None = None
 
@@ -665,7 +665,9 @@ class ShareRequest(_Request):
     sha256: str | None = Field(default=None, pattern="^[0-9a-f]{64}$")
     public: bool = False
     expires_s: Annotated[float, Field(gt=0, le=limits.SHARE_S_MAX, allow_inf_nan=False)] | None = None
-    password: str | None = Field(default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX)
+    password: str | None = Field(
+        default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX, repr=False
+    )
     revision: _FileRevision | None = None
     listing: bool | None = None
 

@@ -320,7 +320,7 @@ class ConfigurationPage(_Response):
     - ``next``: the ``cursor`` parameter for the next page, if there is one.
     """
 
-    configuration: dict[str, Any]
+    configuration: dict[str, Any] = Field(repr=False)
     withheld: dict[str, int] = Field(default_factory=dict)
     malformed: list[str] = Field(default_factory=list)
     expendable_history: dict[str, bool] = Field(default_factory=dict)

@@ -57,7 +57,7 @@ class DeviceAuthorization(_Response):
       ``expires_s`` seconds.
     """
 
-    device_code: str
+    device_code: str = Field(repr=False)
     user_code: str
     verification_uri: str
     verification_uri_complete: str | None
@@ -69,8 +69,8 @@ class AuthorizationCode(_Request):
     """The result of an authorization code flow: the ``code`` from the redirect, and the PKCE verifier, redirect URI and
     nonce of the authorization request."""
 
-    code: _Text
-    code_verifier: str = Field(pattern="^[A-Za-z0-9._~-]{43,128}$")
+    code: _Text = Field(repr=False)
+    code_verifier: str = Field(pattern="^[A-Za-z0-9._~-]{43,128}$", repr=False)
     redirect_uri: _Text
     nonce: _Text
 
@@ -87,10 +87,10 @@ class SignInRequest(_Request):
 
     provider: str | None = None
     authorization: AuthorizationCode | None = None
-    device_code: _Text | None = None
-    jwt: _Text | None = None
+    device_code: _Text | None = Field(default=None, repr=False)
+    jwt: _Text | None = Field(default=None, repr=False)
     sha256: _Sha256
-    s3_secret: str | None = None
+    s3_secret: str | None = Field(default=None, repr=False)
     expires_s: _Seconds | None = None
 
     @model_validator(mode="after")
@@ -149,7 +149,7 @@ class PersonalKeyRequest(_Request):
     label: str
     grants: list[Grant] | None = Field(default=None, min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
     sha256: _Sha256
-    s3_secret: str | None = None
+    s3_secret: str | None = Field(default=None, repr=False)
     expires_s: _Seconds | None = None
 
 

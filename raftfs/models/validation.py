@@ -10,6 +10,7 @@ from typing import Any, Final, Literal, ParamSpec, TypeVar, cast, get_args, get_
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
+from raftfs.common.redaction import redact
 from raftfs.common.wording import plural
 from raftfs.errors import InvalidRequest
 
@@ -41,6 +42,7 @@ def build_model(model: Callable[P, Model], *args: P.args, **values: P.kwargs) ->
 
 def parse_json_body(model: type[Model], data: bytes) -> Model:
     """Parse a JSON request body, which may start with a byte order mark. Raise InvalidRequest if it is invalid."""
+    data = redact(data)
     try:
         return model.model_validate_json(data.removeprefix(codecs.BOM_UTF8), strict=True)
     except ValidationError as error:

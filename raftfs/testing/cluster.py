@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Self
 from raftfs.common.disk import remote_spellings
 from raftfs.common.net.tls import client_context
 from raftfs.common.net.tokens import make_s3_secret, read_or_create_token
+from raftfs.common.redaction import redact_keywords
 from raftfs.errors import AlreadyExists, ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster_directory
 from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
@@ -199,6 +200,7 @@ class LocalCluster:
 
     def client(self, *endpoints: str, **options: Any) -> Client:
         """Return a client for the frontend, or for the given URLs. The caller must close it."""
+        redact_keywords(options)
         from raftfs.client import Client  # imported only when needed, as starting servers does not need it
 
         if self.ca is not None:

@@ -22,6 +22,7 @@ from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, JWT_VARIABLE, 
 from raftfs.client.procfs import Stat, ask_ps, child_pids
 from raftfs.common.disk.private_files import open_private
 from raftfs.common.net.tokens import absolute_token_reference
+from raftfs.common.redaction import RedactedDict
 
 _PACKAGE_PARENT = Path(raftfs.errors.__file__).resolve().parents[1]
 """The directory that contains the package ``raftfs``: site-packages, or the top of a source tree."""
@@ -37,7 +38,7 @@ def raftfs_command() -> list[str]:
 
 def raftfs_environment() -> dict[str, str]:
     """Return a child process's environment, with absolute paths to this ``raftfs`` and the TLS and token files."""
-    environment = dict(os.environ)
+    environment = RedactedDict(os.environ)
     for name in _PATH_VARIABLES:
         if environment.get(name):
             environment[name] = os.path.abspath(environment[name])

@@ -12,6 +12,7 @@ import typer
 
 from raftfs.common.disk import text_files
 from raftfs.common.disk.private_files import fill_durably
+from raftfs.common.redaction import redact
 from raftfs.common.wording import plural
 from raftfs.errors import ConfigError, Forbidden, RaftfsError
 from raftfs_cli.arguments import connection
@@ -160,7 +161,7 @@ def _read_token(file: Path | None) -> str | None:
         return None
     if digest_of(text.strip()) is None:
         raise ConfigError(f"{file} does not contain a raftfs token: create one with `raftfs token generate FILE`")
-    return text.strip()
+    return redact(text.strip())
 
 
 class _NewCredential(NamedTuple):
@@ -187,15 +188,17 @@ async def _register(wanted: _NewCredential, client: AsyncClient) -> tuple[str | 
             wanted.name, wanted.grants, expires_s=wanted.expires_s, requests_per_s=wanted.rate, issuer=wanted.is_issuer
         )
     else:
-        secret = await client.admin.tokens.create(
-            wanted.name,
-            wanted.grants,
-            token=wanted.secret,
-            expires_s=wanted.expires_s,
-            requests_per_s=wanted.rate,
-            s3=wanted.is_s3,
-            replace=wanted.replace,
-            issuer=wanted.is_issuer,
+        secret = redact(
+            await client.admin.tokens.create(
+                wanted.name,
+                wanted.grants,
+                token=wanted.secret,
+                expires_s=wanted.expires_s,
+                requests_per_s=wanted.rate,
+                s3=wanted.is_s3,
+                replace=wanted.replace,
+                issuer=wanted.is_issuer,
+            )
         )
     if accounts:
         output.say(f"raftfs: replacing {wanted.name} revokes its service accounts: {', '.join(accounts)}")
@@ -496,11 +499,11 @@ def read_s3_secret(file: Path | None, variable: str | None) -> str | None:
     if variable is not None:
         if variable not in os.environ:
             raise ConfigError("the variable of --secret-env is not set: specify its name, without $, and export it")
-        return os.environ[variable]
+        return redact(os.environ[variable])
     if file == Path("-"):
         text_files.set_detected_encoding(sys.stdin)
-        return sys.stdin.readline().rstrip("\r\n")
-    return None if file is None else read_secret_file(file)
+        return redact(sys.stdin.readline().rstrip("\r\n"))
+    return redact(None if file is None else read_secret_file(file))
 
 
 def person_text(principal: TokenEntry | Whoami) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from raftfs.common.disk import text_files
+from raftfs.common.redaction import redact
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.credentials import parse_expiry
@@ -91,7 +92,7 @@ def create_user(
 ) -> None:
     """Create a user, and print its secret unless you specify one. Without policies, it has no permissions."""
     chosen = _chosen_secret(secret_file, secret_env)
-    secret = chosen or _make_secret()
+    secret = redact(chosen or _make_secret())
 
     async def work(client: AsyncClient) -> User:
         if any(user.name == name for user in await client.admin.users.list()):
@@ -107,7 +108,7 @@ def edit_user(
     name: _UserName, enabled: _Enabled = None, secret_file: _SecretFile = None, secret_env: _SecretVariable = None
 ) -> None:
     """Enable or disable a user together with its service accounts and sessions, or replace its secret."""
-    secret = _chosen_secret(secret_file, secret_env)
+    secret = redact(_chosen_secret(secret_file, secret_env))
     if secret is None and enabled is None:
         raise typer.BadParameter("specify --enable, --disable, --secret-from or --secret-env")
 
@@ -167,7 +168,7 @@ def create_account(
     """Create a service account, and print its secret unless you specify one. It never has more permissions than its
     parent, and is revoked with it."""
     chosen = _chosen_secret(secret_file, secret_env)
-    secret = chosen or _make_secret()
+    secret = redact(chosen or _make_secret())
     document = None if policy is None else _read_document(policy)
     expires_s = parse_expiry(expires)
     account = connection.run_with_client(
@@ -190,7 +191,7 @@ def edit_account(
     secret_env: _SecretVariable = None,
 ) -> None:
     """Enable or disable a service account, or replace its policy or its secret."""
-    secret = _chosen_secret(secret_file, secret_env)
+    secret = redact(_chosen_secret(secret_file, secret_env))
     document = None if policy is None else _read_document(policy)
     if inherit:
         if policy is not None:
@@ -242,7 +243,7 @@ def _chosen_secret(file: Path | None, variable: str | None) -> str | None:
 
     if file is not None and variable is not None:
         raise typer.BadParameter("cannot be combined with --secret-from", param_hint="--secret-env")
-    secret = read_s3_secret(file, variable)
+    secret = redact(read_s3_secret(file, variable))
     if secret is not None and not CHOSEN_S3_SECRET.fullmatch(secret):
         raise ConfigError(CHOSEN_S3_SECRET_RULE)
     return secret

@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.common.net.addresses import names_this_machine
+from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError, NotFound
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
@@ -65,7 +66,7 @@ def create(
     if public and password:
         raise typer.BadParameter("a public share cannot have a password", param_hint="--password")
     expires_s = _parse_expiry(expires)
-    secret = _read_password() if password else None
+    secret = redact(_read_password() if password else None)
 
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
         return await client.shares._create_share(path, expires_s, secret, public, not no_listing)

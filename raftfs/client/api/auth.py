@@ -15,6 +15,7 @@ from raftfs.client.http.encoding import named_target
 from raftfs.client.http.request import Request, json_request
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import digest_of, make_s3_secret, make_token, s3_token
+from raftfs.common.redaction import Secret
 from raftfs.errors import (
     AuthorizationPending,
     ConfigError,
@@ -79,7 +80,7 @@ class Auth(Namespace[C]):
 
         Raises InvalidJwt, JwtExpired, NoBinding, ProviderUnavailable.
         """
-        return await self._sign_in(timeout, s3=s3, provider=provider, jwt=jwt.strip(), expires_s=expires_s)
+        return await self._sign_in(timeout, s3=s3, provider=provider, jwt=Secret(jwt.strip()), expires_s=expires_s)
 
     @call(was="sign_in_with_code")
     async def login_with_code(
@@ -107,7 +108,9 @@ class Auth(Namespace[C]):
         while loop.time() < end_s:
             await asyncio.sleep(interval_s * 2 ** len(failures))  # RFC 8628, section 3.5
             try:
-                return await self._sign_in(timeout, secret=secret, provider=provider, device_code=device.device_code)
+                return await self._sign_in(
+                    timeout, secret=secret, provider=provider, device_code=Secret(device.device_code)
+                )
             except AuthorizationPending as pending:
                 interval_s += pending.retry_after_s or 0
                 failures.clear()
@@ -199,12 +202,12 @@ class Auth(Namespace[C]):
         **fields: Any,
     ) -> Credential:
         if secret is None:
-            secret = make_s3_secret() if s3 else make_token()
+            secret = Secret(make_s3_secret() if s3 else make_token())
         digest = digest_of(s3_token(secret) if s3 else secret)
         assert digest is not None
         body = build_model(model, sha256=digest.hex(), s3_secret=secret if s3 else None, **fields)
         entry = await self._write("POST", target, body, TokenEntry, timeout)
-        return Credential(**dict(entry), secret=secret)
+        return Credential(**dict(entry), secret=str(secret))
 
     def _require_encrypted_endpoints(self) -> None:
         for endpoint in self._client.options.endpoints:

@@ -13,6 +13,7 @@ from raftfs.client.api import legacy
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import Model, read_response
+from raftfs.common.redaction import redact_arguments, secret_positions
 from raftfs.compatibility.earlier_methods import add_method
 from raftfs.compatibility.earlier_names import EarlierAsyncNames, EarlierBlockingNames
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
@@ -95,6 +96,7 @@ class Call(Generic[P, T]):
 
     def __set_name__(self, namespace: type[Namespace[Any]], name: str) -> None:
         function = self.function
+        secrets = secret_positions(function)
 
         @functools.wraps(function)
         def start(client: object, /, *args: Any, **kwargs: Any) -> Coroutine[Any, Any, T]:
@@ -102,6 +104,8 @@ class Call(Generic[P, T]):
 
         @functools.wraps(function)
         async def run(client: object, /, *args: Any, **kwargs: Any) -> T:
+            if secrets:
+                args = redact_arguments(secrets, args, kwargs)
             return await start(client, *args, **kwargs)
 
         self.namespace = namespace

@@ -11,6 +11,7 @@ from raftfs.client.http.encoding import named_target
 from raftfs.common import paths
 from raftfs.common.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.common.paths import StorePath
+from raftfs.common.redaction import Secret
 from raftfs.common.revisions import FileRevision
 from raftfs.errors import Forbidden, NotADirectory, NotFound
 from raftfs.models import Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
@@ -110,7 +111,7 @@ class Shares(Namespace[C]):
     ) -> tuple[str, ShareEntry]:  # fmt: skip
         """Create a share as ``create`` does, and return both its URL and its entry."""
         normal, endpoint = paths.normalize(path), self._client.options.endpoints[0]
-        secret = make_share_secret()
+        secret = Secret(make_share_secret())
         digest = None if public else share_digest(secret)
         body = build_model(
             ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,

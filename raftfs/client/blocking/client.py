@@ -37,6 +37,7 @@ from raftfs.common import paths
 from raftfs.common.fork_hooks import after_fork, notice_fork
 from raftfs.common.native_threads import native_reentrant_lock
 from raftfs.common.paths import StorePath
+from raftfs.common.redaction import redact_arguments, redact_keywords, secret_positions
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.earlier_methods import add_method, earlier_name
 from raftfs.compatibility.earlier_signatures import extended_method
@@ -55,6 +56,8 @@ def blocking_method(
     """Wrap a coroutine method of ``AsyncClient`` as a blocking method with the same signature and docstring."""
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        if secrets:
+            args = redact_arguments(secrets, args, kwargs)
         values = list(args)
         relay = preparer.prepare(values, kwargs)
         method: Callable[..., Coroutine[Any, Any, T]] = call
@@ -63,6 +66,7 @@ def blocking_method(
     # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     copy_signature(run, call)
+    secrets = secret_positions(run)
     preparer = ArgumentPreparer(inspect.signature(run))
     return run
 
@@ -364,4 +368,5 @@ def connect(*arguments: Any, **options: Any) -> Client:
     The arguments are the same as for ``Client``. The client connects on its first call, so ``connect`` succeeds even if
     no server is running. Raises ConfigError for an invalid URL or option.
     """
+    redact_keywords(options)
     return call_with_usage_hint(Client, *arguments, **options)

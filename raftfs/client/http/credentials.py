@@ -10,6 +10,7 @@ from raftfs.client.http.retry import NOT_SENT, AttemptFailure
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.net.tokens import read_token
 from raftfs.common.protocol.headers import ANONYMOUS_SCHEME, PROBE, S3_KEY_SCHEME
+from raftfs.common.redaction import Secret
 from raftfs.errors import Unavailable
 
 
@@ -54,9 +55,9 @@ class Credentials:
         if self.s3_key_digest is not None:
             headers["Authorization"] = f"{S3_KEY_SCHEME} {self.s3_key_digest}"
         elif self.anonymous_bucket is not None:
-            headers["Authorization"] = f"{ANONYMOUS_SCHEME} {self.anonymous_bucket} {token}".rstrip()
+            headers["Authorization"] = Secret(f"{ANONYMOUS_SCHEME} {self.anonymous_bucket} {token}".rstrip())
         elif token:
-            headers["Authorization"] = f"Bearer {token}"
+            headers["Authorization"] = Secret(f"Bearer {token}")
         if self.is_probe:
             headers[PROBE] = "true"
         return headers

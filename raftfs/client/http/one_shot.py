@@ -19,6 +19,7 @@ from raftfs import limits
 from raftfs.client import connections, environment, stored_sessions
 from raftfs.client.http.encoding import directory_url_path, file_url_path
 from raftfs.common.net.tokens import read_token
+from raftfs.common.redaction import Secret, SecretBytes, redact
 from raftfs.errors import ConfigError
 
 _ENDPOINT: Final = re.compile(r"http://([a-z0-9][a-z0-9.-]*):([0-9]{1,5})/?")
@@ -76,13 +77,13 @@ def _choose_server(endpoints: str | None, name: str | None) -> _Server | None:
     if saved is None:
         endpoints = endpoints or os.environ.get(environment.ENDPOINTS_VARIABLE) or environment.ENDPOINT_DEFAULT
         urls = tuple(endpoints.split(","))
-        token = os.environ.get(environment.TOKEN_VARIABLE)
-        jwt = os.environ.get(environment.JWT_VARIABLE)
+        token = redact(os.environ.get(environment.TOKEN_VARIABLE))
+        jwt = redact(os.environ.get(environment.JWT_VARIABLE))
         has_tls_files = any(map(os.environ.get, _TLS_VARIABLES))
     else:
         urls = saved.endpoints
-        token = saved.token
-        jwt = saved.jwt
+        token = redact(saved.token)
+        jwt = redact(saved.jwt)
         has_tls_files = any((saved.ca, saved.cert, saved.key))
     servers = [_Server(found[1], found[2], token) for url in urls if (found := _ENDPOINT.fullmatch(url.strip()))]
     exposed = token and any(server.host not in _LOOPBACK_HOSTS for server in servers)
@@ -126,8 +127,8 @@ def _encode_request(target: str, address: str, token: str | None) -> bytes:
         f"Raftfs-Timeout: {limits.CLIENT_PLAIN_S_MAX * 0.9:.3f}",
     ]
     if token is not None:
-        lines.append(f"Authorization: Bearer {token}")
-    return "\r\n".join([*lines, "", ""]).encode("ascii")
+        lines.append(Secret(f"Authorization: Bearer {token}"))
+    return SecretBytes("\r\n".join([*lines, "", ""]).encode("ascii"))
 
 
 def _receive_body(connection: socket.socket, required: Mapping[bytes, bytes], ends_s: float) -> bytes | None:

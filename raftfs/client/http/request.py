@@ -16,6 +16,7 @@ from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.common.protocol.routes import ROUTES, Delivery, Route, route_of
 from raftfs.common.protocol.write_frames import FramedWrite
+from raftfs.common.redaction import redact
 from raftfs.limits import INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -116,11 +117,13 @@ def json_request(
     model = None
     if isinstance(payload, BaseModel):
         model = payload
-        kind, text = "json", payload.model_dump_json(by_alias=True, exclude_none=True)
+        kind = "json"
+        data = redact(payload.model_dump_json(by_alias=True, exclude_none=True).encode())
     else:
-        kind, text = "merge-patch+json", json.dumps(dict(payload))
+        kind = "merge-patch+json"
+        data = json.dumps(dict(payload)).encode()
     sent = {"Content-Type": f"application/{kind}", **(headers or {})}
-    body = BytesBody(text.encode())
+    body = BytesBody(data)
     return Request(
         method, target, query=query or {}, headers=sent, body=body, mutation=True, timeout_s=timeout, payload=model
     )

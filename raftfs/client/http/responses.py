@@ -27,6 +27,7 @@ from raftfs.common.protocol.headers import (
     VERSION_ID,
     VERSION_SPAN,
 )
+from raftfs.common.redaction import redact
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
@@ -73,6 +74,7 @@ def parse_model(model: type[Model], body: bytes, url: str) -> Model:
     try:
         return model.model_validate_json(body)
     except ValidationError as error:
+        body = redact(body)
         first = error.errors()[0]
         where = ".".join(map(str, first["loc"])) or "body"
         raise BadAnswer(

@@ -19,6 +19,7 @@ from raftfs.client.http.responses import parse_model
 from raftfs.client.http.retry import NOT_SENT, AttemptFailure, CallDeadline
 from raftfs.client.options import Options
 from raftfs.common.net.tokens import digest_of, make_token, read_jwt
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import DeadlineExceeded, Forbidden, NotFound, RaftfsError, Unauthorized, Unavailable, UnknownOutcome
 from raftfs.models import LeaderStatus, TokenEntry
 from raftfs.models.sign_in import SignInRequest
@@ -62,7 +63,7 @@ class SessionKeeper:
 
     @property
     def token(self) -> str | None:
-        return self._credentials.token
+        return redact(self._credentials.token)
 
     def current(self) -> Credentials:
         return self._credentials
@@ -127,7 +128,7 @@ class SessionKeeper:
                 if self._options.jwt is None:
                     await self._load_stored_session(fetch, left_s)
                 else:
-                    await self._exchange_jwt(self._options.jwt, fetch, left_s)
+                    await self._exchange_jwt(Secret(self._options.jwt), fetch, left_s)
         finally:
             self._lock.release()
         return self.token != old
@@ -135,7 +136,8 @@ class SessionKeeper:
     async def sign_out(self, fetch: Fetch) -> None:
         """Try to revoke a session that this process got for a JWT, so that those of short commands do not pile up."""
         if self._signed_in_pid == os.getpid():
-            self._signed_in_pid, headers = None, {"Authorization": f"Bearer {self.token}"}
+            self._signed_in_pid = None
+            headers = {"Authorization": Secret(f"Bearer {self.token}")}
             with suppress(RaftfsError, RuntimeError):  # RuntimeError: a concurrent call has closed the client
                 await fetch(
                     Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=limits.SIGN_OUT_S_MAX)
@@ -152,7 +154,8 @@ class SessionKeeper:
         self._due_s = math.inf
 
     async def _exchange_jwt(self, given: str, fetch: Fetch, timeout_s: float) -> None:
-        token, sent_s = make_token(), time.monotonic()
+        token = Secret(make_token())
+        sent_s = time.monotonic()
         digest = digest_of(token)
         assert digest is not None
         body = build_model(SignInRequest, jwt=read_jwt(given), sha256=digest.hex())

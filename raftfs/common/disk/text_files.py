@@ -11,6 +11,8 @@ from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32
 from pathlib import Path
 from typing import Final, TextIO
 
+from raftfs.common.redaction import redact
+
 _ENCODING_BY_BOM: Final = {
     BOM_UTF32_LE: "utf-32", BOM_UTF32_BE: "utf-32", BOM_UTF16_LE: "utf-16", BOM_UTF16_BE: "utf-16",
     BOM_UTF8: "utf-8-sig",
@@ -33,9 +35,10 @@ def detect_encoding(first_bytes: bytes) -> str:
 
 def decode(data: bytes) -> str:
     """Return the text without its BOM and with Unix line endings. May raise ``NotTextError``."""
+    data = redact(data)  # the file may hold a token
     encoding = detect_encoding(data)
     try:
-        text = data.decode(encoding)
+        text = redact(data.decode(encoding))
     except UnicodeDecodeError as error:
         if not encoding.startswith("utf-8"):
             raise NotTextError(

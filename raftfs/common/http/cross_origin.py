@@ -11,8 +11,7 @@ import re
 from collections.abc import Iterable
 from typing import Final, Protocol, runtime_checkable
 
-from multidict import CIMultiDict
-
+from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.common.http.proxies import ReverseProxies
 from raftfs.common.http.request import Request
 from raftfs.common.http.response import Response
@@ -99,7 +98,7 @@ async def _find_rejection(request: Request, policy: OriginPolicy | None) -> Raft
 
 def _drop_browser_credentials(request: Request) -> None:
     request.peer = request.peer._replace(certificate=None)
-    headers = CIMultiDict(request.headers)
+    headers = MutableHeaders(request.headers)
     headers.popall("Cookie", None)
     request.headers = headers
 

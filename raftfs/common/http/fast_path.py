@@ -67,7 +67,7 @@ class FastPathCall:
 
     def __repr__(self) -> str:
         state = "finished" if self._writer is None else "open"
-        return f"<FastPathCall {self.request.method} {self.request.target}, {state}>"
+        return f"<FastPathCall {self.request.method} {self.request.route}, {state}>"
 
     @property
     def is_open(self) -> bool:

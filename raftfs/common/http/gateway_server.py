@@ -17,6 +17,7 @@ from raftfs.common.http.request import Request
 from raftfs.common.http.response import EndlessResponse, Response, problem_response
 from raftfs.common.http.server import HttpServer
 from raftfs.common.net.tls import Credentials, watch_certificate_files
+from raftfs.common.redaction import Secret
 from raftfs.errors import RaftfsError
 
 METRICS_TARGETS: Final = ("/?metrics", "/?metrics=")  # a query, because any path could name a bucket or a file
@@ -45,7 +46,7 @@ class _GatewayDispatcher(RequestDispatcher):
 
     async def _scrape(self, request: Request) -> Response:
         try:
-            await self._verify_scraper(request.headers.get("Authorization", ""))
+            await self._verify_scraper(Secret(request.headers.get("Authorization", "")))
         except RaftfsError as error:
             if isinstance(error, audit.UnauthorizedByGateway):
                 audit.log_gateway_denial(request, "/", error.status, is_authenticated=False)

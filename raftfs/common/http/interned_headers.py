@@ -3,10 +3,20 @@ and shares one object among all requests with identical header bytes."""
 
 from __future__ import annotations
 
-from multidict import CIMultiDictProxy
+from multidict import CIMultiDict, CIMultiDictProxy
+
+from raftfs.common.redaction import Redacted
 
 
-class InternedHeaders(CIMultiDictProxy[str]):
+class ReadOnlyHeaders(Redacted, CIMultiDictProxy[str]):
+    """Received headers, which may include credentials."""
+
+
+class InternedHeaders(ReadOnlyHeaders):
     """Immutable headers that hash by identity, so that ``functools.lru_cache`` can cache results derived from them."""
 
     __hash__ = object.__hash__
+
+
+class MutableHeaders(Redacted, CIMultiDict[str]):
+    """A copy of received headers."""

@@ -16,18 +16,19 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import unquote_to_bytes, urlencode
 
 import msgspec
-from multidict import CIMultiDict, istr
+from multidict import istr
 
 from raftfs.common.http import header_names
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.connection_shares import ConnectionShares
 from raftfs.common.http.error_disclosure import Disclosure
-from raftfs.common.http.interned_headers import InternedHeaders
+from raftfs.common.http.interned_headers import InternedHeaders, MutableHeaders
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.net.tls import common_name
 from raftfs.common.protocol.routes import ROUTES, ROUTES_WITH_SUBJECT, RequiredAccess, find_route
 from raftfs.common.protocol.write_frames import FramedWrite
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import InvalidPath, InvalidRequest, MethodNotAllowed, PreconditionFailed, RaftfsError
 from raftfs.limits import QUERY_PARAMETERS_MAX, REQUEST_DEADLINE_S_MAX
 
@@ -149,6 +150,9 @@ class Request(msgspec.Struct, eq=False):
     def __post_init__(self) -> None:
         self.is_head, self.write = self.method == "HEAD", self.method in header_names.WRITE_METHODS
 
+    def __repr__(self) -> str:
+        return f"<Request {self.method} {self.route}>"  # the headers, and the target of a share link, are secret
+
     @property
     def required_access(self) -> RequiredAccess:
         return ROUTES[self.route].methods[self.method]
@@ -168,6 +172,8 @@ class Request(msgspec.Struct, eq=False):
         if self.route in ROUTES_WITH_SUBJECT:
             self.subject = self.path
         elif self.route == "link":
+            raw = self.target = Secret(self.target)
+            parameter = self.path = Secret(self.path)
             self.disclosure = Disclosure.REQUEST_ERRORS  # NONE once a node has admitted the visitor
         elif self.route in ("uploads", "upload"):
             self._apply_tus_headers()
@@ -197,7 +203,7 @@ class Request(msgspec.Struct, eq=False):
         if self.method == "PUT" or write.as_key:
             query = write.query() | query
         if self.method == "PUT":
-            headers = CIMultiDict(self.headers)
+            headers = MutableHeaders(self.headers)
             headers.extend(write.headers())  # a header that the sender has repeated is then rejected
             self.headers = headers
         self.target = f"{write.url_path()}?{urlencode(query)}"
@@ -217,7 +223,7 @@ class Request(msgspec.Struct, eq=False):
         """Join the repeated lines of list-valued headers. Raises InvalidRequest for a repeated single-valued one."""
         for name in header_names.LIST_VALUED:
             if len(lines := self.headers.getall(name, ())) > 1:
-                joined = CIMultiDict(self.headers)
+                joined = MutableHeaders(self.headers)
                 joined[name] = ", ".join(lines)
                 self.headers = joined
         for name in header_names.SINGLE_VALUED:
@@ -260,9 +266,9 @@ class Request(msgspec.Struct, eq=False):
         if owner and self.shares is not None and self.frame_bytes_max is None and not self.share_owner:
             route = ROUTES.get(self.route)  # the gateways' routes are not in this table
             if route is not None and route.held:  # waiters must not use up the share that renews the lease
-                owner = f"held for {owner}"
+                owner = redact(f"held for {owner}")
             elif self.is_renewal:  # nor must transfers
-                owner = f"renewals of {owner}"
+                owner = redact(f"renewals of {owner}")
             self.shares.acquire(owner)
             self.share_owner = owner
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.common.disk import text_files
+from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
 
 _TOKEN_PREFIX: Final = "raftfs_"  # lets secret scanners find tokens in repositories and logs
@@ -53,7 +54,8 @@ def make_s3_secret() -> str:
 def s3_token(secret: str, key_id: str | None = None) -> str:
     """Derive the token of an S3 key, by which nodes look up the key's permissions. Pass ``key_id`` if a user chose the
     secret: it may be short or shared with another key, so it must not be a credential by itself."""
-    text = f"raftfs S3 key\0{secret}" if key_id is None else f"raftfs chosen S3 key\0{key_id}\0{secret}"
+    secret = redact(secret)
+    text = redact(f"raftfs S3 key\0{secret}" if key_id is None else f"raftfs chosen S3 key\0{key_id}\0{secret}")
     digest = hashlib.sha256(text.encode()).digest()
     return _TOKEN_PREFIX + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
 
@@ -65,6 +67,7 @@ def make_share_secret() -> str:
 
 def share_digest(secret: str) -> bytes | None:
     """Return the SHA-256 digest of a share link's secret, or None if the text does not have that format."""
+    secret = redact(secret)
     return hashlib.sha256(secret.encode("ascii")).digest() if SHARE_SECRET.fullmatch(secret) else None
 
 
@@ -111,16 +114,19 @@ def digest_of(token: str) -> bytes | None:
 
 def absolute_token_reference(given: str) -> str:
     """Make the path in ``@FILE`` absolute, so that it works from any directory. Return a literal token unchanged."""
+    given = redact(given)
     return f"@{os.path.abspath(given[1:])}" if given.startswith("@") else given
 
 
 def read_token(given: str) -> str:
     """Return a token that is given literally or as ``@FILE``. Raises ConfigError if it is invalid."""
-    token, where = given.strip(), "token"
+    given = redact(given)
+    token = redact(given.strip())
+    where = "token"
     if given.startswith("@"):
         where = given[1:]
         try:
-            token = _read_token_file(Path(where))
+            token = redact(_read_token_file(Path(where)))
         except OSError as error:
             raise ConfigError(f"the token cannot be read from {where}: {error.strerror}") from None
     if digest_of(token) is None:
@@ -132,7 +138,9 @@ def read_token(given: str) -> str:
 
 def read_jwt(given: str) -> str:
     """Return a JWT that is given literally or as ``@FILE``. Raises ConfigError if it does not look like one."""
-    jwt = (read_secret_file(Path(given[1:])) if given.startswith("@") else given).strip()
+    given = redact(given)
+    text = read_secret_file(Path(given[1:])) if given.startswith("@") else given
+    jwt = redact(text.strip())
     if not _JWT_PATTERN.fullmatch(jwt):
         where = given[1:] if given.startswith("@") else "jwt (RAFTFS_JWT)"
         raise ConfigError(
@@ -144,7 +152,7 @@ def read_jwt(given: str) -> str:
 def read_secret_file(path: Path) -> str:
     """Return the text of a file that holds a password, without the line ending. Raises ConfigError."""
     try:
-        return text_files.read(path).rstrip("\n")
+        return redact(text_files.read(path).rstrip("\n"))
     except (OSError, text_files.NotTextError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not a UTF-8 text file"
         raise ConfigError(f"the secret cannot be read from {path}: {reason}") from None

@@ -35,13 +35,14 @@ from raftfs.common.protocol.multiplexing_protocol import (
     encode_upgrade_response,
 )
 from raftfs.common.protocol.write_frames import WRITE_TARGET, FramedWrite
+from raftfs.common.redaction import reveal
 
 log = logging.getLogger(__name__)
 
 ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 """Receives a request's response (status 0 if it does not fit into a frame), or an aiohttp.ClientConnectionError."""
 _decode_response: Final = msgspec.msgpack.Decoder(FramedResponse).decode
-_encode: Final = msgspec.msgpack.Encoder().encode
+_encode: Final = msgspec.msgpack.Encoder(enc_hook=reveal).encode
 _NO_HEADERS: Final = encode_headers([])
 
 _CONNECT_S_MAX: Final = 5.0  # several round trips; no request waits for this

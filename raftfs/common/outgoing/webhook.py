@@ -18,6 +18,7 @@ from raftfs.common.backoff import Backoff
 from raftfs.common.disk import text_files
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver
+from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 
@@ -92,12 +93,12 @@ class Webhook:
 def _read_authorization(path: Path) -> str:
     """Return the Authorization header for a token file. As on MinIO, a token without a scheme is a bearer token."""
     try:
-        token = text_files.read(path).strip()
+        token = redact(text_files.read(path).strip())
     except (OSError, text_files.NotTextError) as error:
         raise ConfigError(f"cannot read the token from {path}: {error}") from None
     if not token or not token.isascii() or not token.isprintable():
         raise ConfigError(f"the token in {path} must be one line of ASCII characters")
-    return token if " " in token else f"Bearer {token}"
+    return redact(token if " " in token else f"Bearer {token}")
 
 
 def _read_signing_key(path: Path) -> bytes:
@@ -107,10 +108,12 @@ def _read_signing_key(path: Path) -> bytes:
     break existing receivers that compare the whole header, so a warning is logged instead.
     """
     try:
-        text = text_files.read(path).strip()
+        text = redact(text_files.read(path).strip())
     except (OSError, text_files.NotTextError) as error:
         raise ConfigError(f"cannot read the secret from {path}: {error}") from None
-    key = _decode_base64(text.removeprefix(_SECRET_PREFIX)) if text.startswith(_SECRET_PREFIX) else text.encode()
+    key = redact(
+        _decode_base64(text.removeprefix(_SECRET_PREFIX)) if text.startswith(_SECRET_PREFIX) else text.encode()
+    )
     if key is None:
         raise ConfigError(
             f"cannot read the secret from {path}: the text after {_SECRET_PREFIX} is not base64; {_SECRET_HINT}"

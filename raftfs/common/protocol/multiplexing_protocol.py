@@ -19,20 +19,21 @@ from typing import Annotated, ClassVar, Final
 import msgspec
 
 from raftfs.common.protocol.write_frames import FramedWrite
+from raftfs.common.redaction import Redacted, reveal
 from raftfs.limits import FRAMED_BODY_BYTES_MIN, IDEMPOTENCY_KEY_BYTES_MAX
 
 UPGRADE_TARGET: Final = "/v1/frames"
 PROTOCOLS: Final = ("raftfs-frames-4", "raftfs-frames-3", "raftfs-frames-2", "raftfs-frames")
 CANCEL_METHOD: Final = "CANCEL"
 
-_encode: Final = msgspec.msgpack.Encoder().encode
+_encode: Final = msgspec.msgpack.Encoder(enc_hook=reveal).encode
 
 
 def encode_upgrade_response(protocol: str) -> bytes:
     return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
 
 
-class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
+class FramedRequest(Redacted, msgspec.Struct, array_like=True, frozen=True):
     """One request on a multiplexed connection. Its response has the same ``number``. ``headers`` is the result of
     ``encode_headers``. With ``accepts_raw``, the response may be serialized HTTP. ``key`` is the idempotency key of a
     write whose headers have none; only nodes with protocol version 2 understand it. ``body_bytes_max`` is the most file
@@ -72,7 +73,7 @@ class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
     bucket_stamp: str = ""  # see ``protocol.headers.BUCKET_STAMP``
 
 
-class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
+class FramedResponse(Redacted, msgspec.Struct, array_like=True, frozen=True):
     """The response to a ``FramedRequest``. Status 0 means that the request or its response does not fit, so it must be
     retried over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
 

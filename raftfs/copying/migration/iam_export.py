@@ -11,13 +11,14 @@ from typing import Annotated, Any, NamedTuple, TypeVar
 import msgspec
 
 from raftfs import limits
+from raftfs.common.redaction import RedactedFields
 from raftfs.copying.migration.listing import malformed_response
 from raftfs.copying.migration.source import S3Source
 
 _Record = TypeVar("_Record")
 
 
-class SourceUser(msgspec.Struct, rename="camel"):
+class SourceUser(RedactedFields, msgspec.Struct, rename="camel"):
     secret_key: str
     status: str
 
@@ -27,7 +28,7 @@ class SourceGroup(msgspec.Struct):
     members: list[str] | None = None
 
 
-class SourceAccount(msgspec.Struct, rename="camel"):
+class SourceAccount(RedactedFields, msgspec.Struct, rename="camel"):
     """A service account. An ``expiration`` at or before the epoch means that it never expires."""
 
     parent: str

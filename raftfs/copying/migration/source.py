@@ -21,6 +21,7 @@ from raftfs import errors, limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.net import tls
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeConnector, new_session, read_body
+from raftfs.common.redaction import redact
 from raftfs.interfaces.s3.auth.signature_v4 import sign_request
 
 _TRANSIENT_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
@@ -82,13 +83,15 @@ class S3Source:
         timeout_s: float = limits.IMPORT_STALL_S,
         attempts: int = limits.IMPORT_ATTEMPTS,
     ) -> None:
+        secret = redact(secret)
+        session_token = redact(session_token)
         origin = _parse_origin(url)
         self.url = str(origin)
         self._host = self.url.partition("://")[2]
         if access_key is None and secret is None:
             access_key = os.environ.get("AWS_ACCESS_KEY_ID")
-            secret = os.environ.get("AWS_SECRET_ACCESS_KEY")
-            session_token = os.environ.get("AWS_SESSION_TOKEN")
+            secret = redact(os.environ.get("AWS_SECRET_ACCESS_KEY"))
+            session_token = redact(os.environ.get("AWS_SESSION_TOKEN"))
         if not access_key or not secret:
             raise errors.ConfigError(f"no access key for {self.url}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
         if not all(text.isprintable() for text in (access_key, secret, session_token or "")):

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from pydantic import ValidationError
 
 from raftfs.common import paths
+from raftfs.common.redaction import RedactedDict
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import CorruptData
 from raftfs.models.configuration import SECRET_SECTIONS as SECRET_SECTIONS
@@ -77,11 +78,13 @@ def decode_configuration(data: bytes, omissions: Omissions) -> Configuration:
         raise CorruptData("the configuration is not valid JSON") from None
     if not isinstance(fields, dict):
         raise CorruptData("the configuration is not a JSON object")
+    fields = RedactedDict(fields)
     return parse_configuration(fields, omissions)
 
 
 def parse_configuration(fields: Mapping[str, Any], omissions: Omissions) -> Configuration:
     """Like ``decode_configuration``, for decoded JSON."""
+    fields = RedactedDict(fields)
     parsed: dict[str, Any] = {}
     incomplete = []
     for name, value in fields.items():

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
+from raftfs.common.redaction import RedactedDict
 from raftfs.copying.portable.configuration import NOUNS, SECTIONS, parse_configuration
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.copying.portable.ordinary_routes import OrdinaryRouteReader
@@ -88,7 +89,7 @@ class ConfigurationPoller:
         return await self._client._fetch_json(Request("GET", "/v1/configuration", query=query), ConfigurationPage)
 
     def _join_pages(self, pages: list[ConfigurationPage], omissions: Omissions) -> Configuration:
-        fields: dict[str, Any] = {}
+        fields = RedactedDict()
         for page in pages:
             for name, value in page.joined_configuration().items():
                 fields[name] = fields[name] + value if name in fields else value

@@ -31,6 +31,7 @@ from raftfs.client.synchronization.methods import Snapshots
 from raftfs.common import buckets, paths, permissions
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
+from raftfs.common.redaction import redact
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
@@ -166,7 +167,7 @@ class OrdinaryRouteReader:
     async def _token_record(self, token: TokenEntry) -> models.TokenRecord:
         s3_secret = None
         if token.s3:
-            s3_secret = self._s3_secrets.get(token.sha256) or await Tokens(self._client).s3_secret(token.name)
+            s3_secret = redact(self._s3_secrets.get(token.sha256) or await Tokens(self._client).s3_secret(token.name))
         creator = None
         if token.created_by is not None:
             provider, _, subject = token.created_by.partition(":")

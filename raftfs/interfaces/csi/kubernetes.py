@@ -19,6 +19,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.common.outgoing.sessions import CachingResolver
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs.csi")
@@ -179,12 +180,12 @@ class Kubernetes:
         content_type: str = "application/json", timeout_s: float = limits.KUBERNETES_REQUEST_S,
     ) -> AsyncIterator[aiohttp.ClientResponse]:  # fmt: skip
         try:
-            token = self._token_file.read_text().strip()  # for each request, because the kubelet rotates it
+            token = redact(self._token_file.read_text().strip())  # for each request, because the kubelet rotates it
             async with self._session.request(
                 method,
                 self._url.with_path(path).with_query(query),
                 data=None if body is None else json.dumps(body).encode(),
-                headers={"Authorization": f"Bearer {token}", "Content-Type": content_type},
+                headers={"Authorization": Secret(f"Bearer {token}"), "Content-Type": content_type},
                 timeout=aiohttp.ClientTimeout(total=timeout_s, connect=limits.KUBERNETES_REQUEST_S),
                 allow_redirects=False,
             ) as response:

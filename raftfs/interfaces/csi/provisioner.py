@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from raftfs.common.net.tokens import make_token
+from raftfs.common.redaction import redact
 from raftfs.errors import Conflict, InvalidRequest, NotADirectory, NotFound
 from raftfs.interfaces.csi import claims
 from raftfs.interfaces.csi.claims import FINALIZER, PROVISIONED_BY, parse_size, requested_size
@@ -191,7 +192,7 @@ class Provisioner:
         """In this order, a token that the store accepts is always the one in the Secret. A revoked token is never
         registered again."""
         await self._delete_token(volume_id)
-        token = make_token()
+        token = redact(make_token())
         metadata = {"name": volume_id, "labels": {_DRIVER_LABEL: self.driver}}
         await self.kubernetes.create(
             self._secrets, {"metadata": metadata, "stringData": {TOKEN_KEY: token}, "immutable": True}

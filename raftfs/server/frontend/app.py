@@ -19,6 +19,7 @@ from raftfs.common.http.request import FLAG_SCHEMA
 from raftfs.common.http.response import health_response
 from raftfs.common.net.tls import Credentials, dialing_credentials, frontend_credentials, watch_certificate_files
 from raftfs.common.protocol.routes import RequiredAccess
+from raftfs.common.redaction import redact
 from raftfs.errors import Unavailable
 from raftfs.limits import CORS_ORIGINS_MAX
 from raftfs.server.dashboard.routes import page_response
@@ -122,7 +123,7 @@ class FrontendApp:
     async def _authenticate_via_node(self, request: Request) -> Response | None:
         """Have a node authenticate the caller. Return the node's error response, or None if the caller is accepted.
         While no node responds, recently accepted callers are still accepted, and others get Unavailable."""
-        credentials = repr((request.headers.get("Authorization"), request.client.certificate))
+        credentials = redact(repr((request.headers.get("Authorization"), request.client.certificate)))
         whoami = replace(
             request, method="GET", target="/v1/whoami", route="whoami",
             deadline=min(request.deadline, asyncio.get_running_loop().time() + _AUTH_CHECK_S_MAX),
@@ -148,7 +149,7 @@ def _credentials_of(request: Request) -> str:
     use up another client's connections without knowing its secret."""
     if request.route == "link":
         return request.path.partition("/")[0]
-    token = request.headers.get("Authorization", "").rstrip().rpartition(" ")[2].strip()
+    token = redact(request.headers.get("Authorization", "").rstrip().rpartition(" ")[2].strip())
     if token or request.client.certificate is None:
         return token
     return f"certificate {request.client.certificate}"

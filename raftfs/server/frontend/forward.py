@@ -17,6 +17,7 @@ from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
 from raftfs.common.protocol.routes import ROUTES, Delivery
+from raftfs.common.redaction import redact
 from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, buffer_response, end_to_end_headers, forward_headers
@@ -41,6 +42,8 @@ class Forwarder:
                 raise errors.Unavailable("no leader is known at the moment", outcome="not_applied")
             return _redirect_to_node(request, leader)
         data = await request.body.try_buffer_whole_body()
+        if request.route != "files":  # file contents are no credentials, and too large to copy
+            data = redact(data)
         return await ForwardedWrite(
             self.directory, self.upstream, request, data, local, pending, requires_auth=self.requires_auth
         ).run()

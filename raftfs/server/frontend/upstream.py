@@ -16,6 +16,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.common.http import Request, Response, header_names
+from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.common.http.request import ClientInfo
 from raftfs.common.net.tls import Contexts, explain
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
@@ -153,7 +154,7 @@ def forward_headers(request: Request, *, timeout_s: float, requires_auth: bool) 
         # RFC 9110, 7.6.1, forbids listing end-to-end headers in Connection. Dropping one could lose a precondition or
         # the idempotency key.
         dropped = dropped | ({name.strip().lower() for name in connection.split(",")} - header_names.END_TO_END)
-    out = CIMultiDict(
+    out = MutableHeaders(
         (name, _replace_invalid_utf8(value)) for name, value in headers.items() if name.lower() not in dropped
     )
     out.update(next_hop_headers(request.client, request.hop_count(), timeout_s=timeout_s, requires_auth=requires_auth))
@@ -183,7 +184,7 @@ def _replace_invalid_utf8(value: str) -> str:
 
 def end_to_end_headers(response: NodeResponse) -> CIMultiDict[str]:
     dropped = header_names.HOP_BY_HOP
-    return CIMultiDict((name, value) for name, value in response.headers.items() if name.lower() not in dropped)
+    return MutableHeaders((name, value) for name, value in response.headers.items() if name.lower() not in dropped)
 
 
 async def read_small_body(response: NodeResponse) -> bytes:

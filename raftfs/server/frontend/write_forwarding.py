@@ -92,7 +92,7 @@ class ForwardedWrite:
         self._last_transfer_s = 0.0  # when the leader last reported that it is replicating chunks
 
     def __repr__(self) -> str:
-        return f"<ForwardedWrite {self._request.method} {self._request.target}, asked {sorted(self._tried)}>"
+        return f"<ForwardedWrite {self._request.method} {self._request.target!r}, asked {sorted(self._tried)}>"
 
     async def run(self) -> Response:
         response = None

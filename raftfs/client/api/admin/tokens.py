@@ -20,6 +20,7 @@ from raftfs.common.net.tokens import (
     s3_token,
 )
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
+from raftfs.common.redaction import Secret
 from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     ConfigError,
@@ -70,7 +71,7 @@ class Tokens(Namespace[C]):
         """
         is_secret_chosen = s3 and token is not None
         if token is None:
-            token = make_s3_secret() if s3 else make_token()
+            token = Secret(make_s3_secret() if s3 else make_token())
         credential = {"s3_secret": token if s3 else None, "replace": replace or None, "issuer": issuer or None}
         if is_secret_chosen:
             if not CHOSEN_S3_SECRET.fullmatch(token):
@@ -90,7 +91,7 @@ class Tokens(Namespace[C]):
                     outcome="not_applied",
                 ) from None
             raise
-        return token
+        return str(token)
 
     @call()
     async def rotate(self, name: str, secret: str, *, timeout: float | None = None) -> None:

@@ -29,6 +29,7 @@ from raftfs.common.http.connections.interfaces import ConnectionOwner
 from raftfs.common.http.connections.send_pace import SendPace
 from raftfs.common.http.dispatcher import iter_response_slices, slow_client_error
 from raftfs.common.http.http11 import CONTINUE_RESPONSE, SERVER_NAME
+from raftfs.common.http.interned_headers import ReadOnlyHeaders
 from raftfs.common.http.monitoring.metrics import HttpMetrics
 from raftfs.common.http.request import ConnectionPeer
 from raftfs.common.http.response import Response, problem_response
@@ -136,7 +137,7 @@ class AiohttpExchange:
         self._request, self._has_bad_version = request, handler.has_bad_version
         self.peer: ConnectionPeer = handler.peer
         self.method, self.target = request.method, request.raw_path
-        self.headers: CIMultiDictProxy[str] = request.headers
+        self.headers: CIMultiDictProxy[str] = ReadOnlyHeaders(request.headers)
         length = self.headers.get("Content-Length")
         size = int(length) if length is not None else None if request.body_exists else 0
         self.body = RequestBody(size, self, expects_continue="Expect" in self.headers and not handler.is_body_requested)

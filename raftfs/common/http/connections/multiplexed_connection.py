@@ -29,6 +29,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection
 from raftfs.common.protocol.multiplexing_protocol import CANCEL_METHOD, FramedEntry, FramedRequest, FramedResponse
 from raftfs.common.protocol.write_frames import WRITE_TARGET
+from raftfs.common.redaction import reveal
 from raftfs.limits import (
     FRAMED_BODY_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
@@ -40,7 +41,7 @@ log = logging.getLogger(__name__)
 
 _FORBIDDEN_IN_HEADER: Final = re.compile(r"[\r\n\0]")
 _decode_request: Final = msgspec.msgpack.Decoder(FramedRequest).decode
-_encode: Final = msgspec.msgpack.Encoder().encode
+_encode: Final = msgspec.msgpack.Encoder(enc_hook=reveal).encode
 _decode_header_pairs: Final = msgspec.msgpack.Decoder(list[tuple[str, str]]).decode
 _HEADER_CACHE_SIZE: Final = 256
 

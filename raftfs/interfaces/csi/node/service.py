@@ -25,6 +25,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.common.disk.mounts import read_mounts
 from raftfs.common.net.tokens import digest_of
+from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import InvalidRequest, RaftfsError
 from raftfs.interfaces.csi.existing_directories import (
@@ -75,7 +76,7 @@ class NodeService:
         spec = MountSpec(
             self._connection.endpoints, path, options, _required(request.staging_path), self._limits.volume
         )
-        token = request.secrets.get(TOKEN_KEY, "").strip() or None
+        token = redact(request.secrets.get(TOKEN_KEY, "").strip() or None)
         if token is not None and digest_of(token) is None:
             raise InvalidRequest(f"the key {TOKEN_KEY!r} of the volume's Secret does not hold a raftfs access token")
         if is_existing_directory(request.volume_id):

@@ -12,6 +12,7 @@ import msgspec
 from raftfs import errors
 from raftfs.common.http import Response
 from raftfs.common.net.tokens import make_s3_secret
+from raftfs.common.redaction import RedactedDict, RedactedFields, redact
 from raftfs.interfaces.s3.admin.call import AdminCall, AdminError, missing_as
 from raftfs.interfaces.s3.admin.users import NO_SUCH_USER, parse_status
 from raftfs.interfaces.s3.protocol.errors import S3Error
@@ -24,7 +25,7 @@ _NO_EXPIRY: Final = datetime.fromtimestamp(0, UTC)
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
-class _NewAccount(msgspec.Struct, rename="camel"):
+class _NewAccount(RedactedFields, msgspec.Struct, rename="camel"):
     access_key: str = ""
     secret_key: str = ""
     target_user: str = ""
@@ -34,7 +35,7 @@ class _NewAccount(msgspec.Struct, rename="camel"):
     expiration: _Time | None = None
 
 
-class _AccountChanges(msgspec.Struct, rename="camel"):
+class _AccountChanges(RedactedFields, msgspec.Struct, rename="camel"):
     new_secret_key: str = ""
     new_policy: msgspec.Raw = msgspec.Raw(b"null")
     new_status: str = ""
@@ -53,7 +54,7 @@ class _EmptyAccessPolicy(msgspec.Struct, rename="pascal", forbid_unknown_fields=
 
 async def add_account(call: AdminCall) -> Response:
     body = await call.read_encrypted_json(_NewAccount)
-    secret = body.secret_key or make_s3_secret()
+    secret = redact(body.secret_key or make_s3_secret())
     try:
         with missing_as(NO_SUCH_USER):
             account = await call.store.admin.service_accounts.create(
@@ -67,7 +68,7 @@ async def add_account(call: AdminCall) -> Response:
             )
     except errors.AlreadyExists as error:
         raise AdminError(400, "XMinioIAMServiceAccountNotAllowed", error.detail) from None
-    credentials = {"accessKey": account.name, "secretKey": secret, "expiration": _expiration(account)}
+    credentials = RedactedDict(accessKey=account.name, secretKey=str(secret), expiration=_expiration(account))
     return await call.encrypted_response({"credentials": credentials})
 
 

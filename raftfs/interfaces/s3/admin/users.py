@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from raftfs.common.http import Response, json_response
+from raftfs.common.redaction import RedactedFields
 from raftfs.interfaces.s3.admin.call import AdminCall, missing_as
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.models.users import User
@@ -14,7 +15,7 @@ from raftfs.models.users import User
 NO_SUCH_USER: Final = "XMinioAdminNoSuchUser"
 
 
-class _NewUser(msgspec.Struct, rename="camel"):
+class _NewUser(RedactedFields, msgspec.Struct, rename="camel"):
     secret_key: str
     status: str = ""
 

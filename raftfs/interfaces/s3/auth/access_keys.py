@@ -13,6 +13,7 @@ from raftfs.client.http.credentials import Credentials
 from raftfs.client.options import Options
 from raftfs.common.contexts import fresh_context
 from raftfs.common.net.tokens import digest_of, s3_token
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import NotFound
 from raftfs.models import KeyRestriction
 
@@ -103,14 +104,15 @@ class AccessKeyCache:
             await self._check_access_control(now_s)
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
-        self._secrets[access_key] = now_s, key.secret
+        secret = Secret(key.secret)
+        self._secrets[access_key] = now_s, secret
         if len(self._seen_ids) >= _CACHED_KEYS_MAX:
             self._seen_ids.clear()
         self._seen_ids.add(access_key)
-        token = s3_token(key.secret, access_key if key.chosen else None)
+        token = redact(s3_token(secret, access_key if key.chosen else None))
         store = self.gateway_store.acting_as(self._credentials_for(token))
-        self._keys[access_key, key.secret] = _Key(store, key.restriction, time.monotonic())
-        return key.secret
+        self._keys[access_key, secret] = _Key(store, key.restriction, time.monotonic())
+        return secret
 
     async def _check_access_control(self, now_s: float) -> None:
         if self._auth_checked_s is not None and now_s - self._auth_checked_s < self._refresh_s:

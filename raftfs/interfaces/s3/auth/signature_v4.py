@@ -21,6 +21,7 @@ from urllib.parse import quote
 import msgspec
 
 from raftfs.common.http.proxies import Headers
+from raftfs.common.redaction import Redacted, redact
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import FORCE_DELETE, PAYLOAD_HASH, S3Query, S3Request
 from raftfs.interfaces.s3.protocol.xml import format_time
@@ -47,7 +48,7 @@ SecretLookup = Callable[[str], Awaitable[str | None]]
 """A function that returns the secret of an access key, or None for an unknown key."""
 
 
-class Signer(msgspec.Struct, frozen=True, gc=False):
+class Signer(Redacted, msgspec.Struct, frozen=True, gc=False):
     """The access key that signed a request, with the state needed to verify the signed chunks of its body. Chunk
     signatures form a chain that starts at ``seed_signature``, the signature of the request."""
 
@@ -101,7 +102,7 @@ def _derive_signing_key(secret: str, scope: str) -> bytes:
     key = f"AWS4{secret}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode("utf-8", "surrogateescape"), "sha256")
-    return key
+    return redact(key)
 
 
 @lru_cache(1024)
@@ -334,6 +335,7 @@ def sign_request(
 ) -> str:
     """Add a signature to the ``headers`` of a request without a body, and return the path and query to send. ``path``
     is not encoded. The header names must be in lower case, and include ``host``."""
+    secret = redact(secret)
     now = _SigningTime.of(datetime.now(UTC))
     headers["x-amz-date"] = now.text
     headers[PAYLOAD_HASH] = EMPTY_SHA256

@@ -12,10 +12,9 @@ from email.message import Message
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from multidict import CIMultiDict
-
 from raftfs import limits
 from raftfs.common.http import RequestBody, Response
+from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.errors import IncompleteBody
 from raftfs.interfaces.s3.call import S3Call, xml_response
 from raftfs.interfaces.s3.operations import routing, table
@@ -226,7 +225,7 @@ def apply_form_to_request(request: S3Request, form: PostForm) -> S3Request:
     if not form.fields.get("key"):
         raise S3Error("InvalidArgument", "Bucket POST must contain a field named 'key'.")
     request.key = form.fields["key"]
-    headers = CIMultiDict(request.headers)
+    headers = MutableHeaders(request.headers)
     headers.popall("Content-Type", None)
     for name in set(map(str.lower, headers)):
         if name == "x-amz-acl" or attributes.is_attribute_header(name):  # the policy covers only fields

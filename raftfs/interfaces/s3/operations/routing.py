@@ -9,8 +9,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import Final, Literal
 
-from multidict import CIMultiDict
-
+from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.interfaces.s3.operations.table import CHECKSUMS, OPERATIONS, S3Operation
 from raftfs.interfaces.s3.protocol import checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error, not_implemented_error
@@ -141,7 +140,7 @@ def check_and_filter_request(request: S3Request, operation: S3Operation, subreso
         elif value != request.query.get(name) and name != "events":
             raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
     if unaccepted := _unaccepted_headers(operation, tuple(request.headers), is_read):
-        headers = CIMultiDict(request.headers)
+        headers = MutableHeaders(request.headers)
         for name, verdict in unaccepted:
             for value in headers.popall(name, ()):
                 if verdict == "reject" and not _is_default_header_value(name.lower(), value.strip().lower()):

@@ -13,10 +13,9 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from multidict import CIMultiDict
-
 from raftfs.client.http.pending_request import StartedRead
 from raftfs.common import http
+from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.interfaces.s3.protocol import checksums
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.limits import QUERY_PARAMETERS_MAX
@@ -139,7 +138,7 @@ class S3Request:
             if not _is_signature_parameter(name) and not checksums.is_empty_body_checksum(name, value)
         }
         if found:
-            headers = CIMultiDict(self.headers)
+            headers = MutableHeaders(self.headers)
             headers.update(found)
             self.headers = headers
 
@@ -159,7 +158,7 @@ class S3Request:
         """Return a copy without the headers whose names start with ``prefix``."""
         other = copy(self)
         remaining = ((name, value) for name, value in self.headers.items() if not name.lower().startswith(prefix))
-        other.headers = CIMultiDict(remaining)
+        other.headers = MutableHeaders(remaining)
         return other
 
 

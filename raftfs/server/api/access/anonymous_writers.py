@@ -13,6 +13,7 @@ from raftfs.common import paths
 from raftfs.common.http import Request
 from raftfs.common.http.error_disclosure import Disclosure
 from raftfs.common.protocol.headers import ANONYMOUS_SCHEME
+from raftfs.common.redaction import Secret
 from raftfs.server.service.authorization import AccessControl
 from raftfs.server.service.caller import Caller
 
@@ -27,11 +28,11 @@ class AnonymousWrite(NamedTuple):
 
 
 def parse_anonymous_write(request: Request) -> AnonymousWrite | None:
-    header = request.headers.get("Authorization", "")
-    if not header.startswith(_PREFIX):
+    if not request.headers.get("Authorization", "").startswith(_PREFIX):
         return None
-    bucket, _, token = header.removeprefix(_PREFIX).partition(" ")
-    return AnonymousWrite(bucket, f"Bearer {token}" if token else None)
+    bucket, _, token = request.headers["Authorization"].removeprefix(_PREFIX).partition(" ")
+    token = Secret(token)
+    return AnonymousWrite(bucket, Secret(f"Bearer {token}") if token else None)
 
 
 async def identify_anonymous_writer(access: AccessControl, request: Request, bucket: str) -> Caller:

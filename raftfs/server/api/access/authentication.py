@@ -18,6 +18,7 @@ from raftfs.common.net.tokens import digest_of
 from raftfs.common.paths import ROOT
 from raftfs.common.protocol.headers import GRANTS_DIGEST, PROBE
 from raftfs.common.protocol.routes import RequiredAccess
+from raftfs.common.redaction import Secret, redact
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import AccessControl
@@ -61,8 +62,9 @@ class Authenticator:
     def authorize_from_local_state(self, request: Request) -> Caller | None:
         """Return the caller if its token is already in this node's state and permits this file request. Otherwise
         return None, and the request must go through ``run_authenticated``."""
-        header = request.headers.get("Authorization")
-        caller = None if header is None else self._lookup_token(_bearer_token_digest(header))
+        caller = None
+        if "Authorization" in request.headers:
+            caller = self._lookup_token(_bearer_token_digest(request.headers["Authorization"]))
         if request.write:
             needed = "delete" if request.method == "DELETE" else "put"
         else:
@@ -119,6 +121,7 @@ class Authenticator:
 
     async def _identify_caller(self, request: Request, header: str | None) -> Caller | None:
         """Return the caller that the token or certificate identifies, or None if the request has neither."""
+        header = redact(header)
         # The rate limit first, because rejecting an unknown token costs a read barrier.
         members, trusted = self._identify_and_rate_limit_client(request)
         if header is None:
@@ -249,5 +252,5 @@ def _auth_from_download_cookie(request: Request) -> str | None:
     for cookie in request.headers.get("Cookie", "").split(";"):
         name, _, token = cookie.strip().partition("=")
         if name == header_names.DOWNLOAD_COOKIE:
-            return f"Bearer {token}"
+            return Secret(f"Bearer {token}")
     return None

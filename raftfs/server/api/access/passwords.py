@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.redaction import redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import TooManyRequests
 
@@ -21,6 +22,7 @@ _SCRYPT_COST: Final = {"n": 2**14, "r": 8, "p": 5}  # 16 MiB and 0.2 s; stored h
 def hash_password(password: str, digest: bytes) -> bytes:
     """Return the 32-byte hash of a share link's password. The salt is the digest of the link's secret, so it is unique
     to the link and a retried request yields the same hash. This is slow: call it in a thread."""
+    password = redact(password)
     return hashlib.scrypt(_encode_password(password), salt=digest, dklen=32, **_SCRYPT_COST)
 
 

@@ -21,6 +21,7 @@ from raftfs.common.http.error_disclosure import LINK_NOT_FOUND_DETAIL, Disclosur
 from raftfs.common.http.request import FLAG_SCHEMA
 from raftfs.common.http.response import problem_response
 from raftfs.common.net.tokens import share_digest
+from raftfs.common.redaction import RedactedDict, Secret, redact
 from raftfs.limits import PAGE_ENTRIES_DEFAULT, SHARE_FORM_BYTES_MAX, SHARE_TEXT_BYTES_MAX
 from raftfs.server.api.access import share_pages
 from raftfs.server.api.access.passwords import PasswordChecker, password_cookie_value
@@ -117,6 +118,7 @@ class ShareLinkRoutes(RouteGroup):
     async def _resolve_share_link(self, request: Request) -> ShareLinkVisit:
         """Look up the share that the link's secret identifies. Raises NotFound, Unavailable."""
         secret, *below = request.path.removesuffix("/").split("/")
+        secret = Secret(secret)
         digest = share_digest(secret)
         share = None if digest is None else await self.service.access.find_share_link(digest, request.remaining_s())
         if share is None:
@@ -142,21 +144,23 @@ class ShareLinkRoutes(RouteGroup):
     async def _handle_password_form(self, visit: ShareLinkVisit) -> Response:
         """Check the submitted password, and redirect back to the page with a cookie that grants access."""
         request, share = visit.request, visit.share
-        fields = parse_qs((await request.body.read_all(SHARE_FORM_BYTES_MAX)).decode("utf-8", "replace"))
-        url_path = request.target.partition("?")[0]
+        fields = RedactedDict(parse_qs((await request.body.read_all(SHARE_FORM_BYTES_MAX)).decode("utf-8", "replace")))
+        url_path = redact(request.target.partition("?")[0])
         response = Response(status=303, headers={"Location": url_path, "Cache-Control": "no-store"})
         if share.password is not None and share.digest is not None:
             await self._check_password(share, fields.get("password", [""])[0])
             prefix = request.client.folder or request.headers.get(header_names.PATH_PREFIX, "")
             prefix = prefix if _SAFE_URL_PREFIX.fullmatch(prefix) else ""
             secure = "; Secure" if request.headers.get("Origin", "").startswith("https:") else ""
-            value, link = password_cookie_value(share.password, share.digest), "/".join(url_path.split("/")[:3])
-            cookie = f"{_COOKIE_NAME}={value}; Path={prefix}{link}; HttpOnly; SameSite=Lax{secure}"
+            value = Secret(password_cookie_value(share.password, share.digest))
+            link = Secret("/".join(url_path.split("/")[:3]))
+            cookie = redact(f"{_COOKIE_NAME}={value}; Path={prefix}{link}; HttpOnly; SameSite=Lax{secure}")
             response.headers["Set-Cookie"] = cookie
         return response
 
     async def _check_password(self, share: Share, password: str | None) -> None:
         """Raise Unauthorized if the password is missing or wrong, and TooManyRequests after too many failures."""
+        password = redact(password)
         assert share.password is not None
         assert share.digest is not None
         if not password:
@@ -231,8 +235,8 @@ def _has_password_cookie(request: Request, share: Share) -> bool:
     # SameSite would let pages on other ports and sibling host names embed the file. They may only link to it.
     if request.headers.get("Sec-Fetch-Site") == "same-site" and request.headers.get("Sec-Fetch-Dest") != "document":
         return False
-    expected = f"{_COOKIE_NAME}={password_cookie_value(share.password, share.digest)}".encode()
-    given = ";".join(request.headers.getall("Cookie", ())).split(";")
+    expected = redact(f"{_COOKIE_NAME}={password_cookie_value(share.password, share.digest)}".encode())
+    given = map(Secret, ";".join(request.headers.getall("Cookie", ())).split(";"))
     return any(hmac.compare_digest(expected, each.strip().encode("utf-8", "replace")) for each in given)
 
 

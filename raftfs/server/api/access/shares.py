@@ -9,6 +9,7 @@ from raftfs import limits
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import public_share_name, share_name
 from raftfs.common.paths import normalize
+from raftfs.common.redaction import Secret
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed
 from raftfs.models import ShareEntry, ShareList, ShareRequest
@@ -66,7 +67,7 @@ class ShareRoutes(RouteGroup):
         require_role("publish", path)  # before the slow password hashing
         password = None
         if body.password is not None and digest is not None:
-            password = await to_thread(hash_password, body.password, digest)
+            password = await to_thread(hash_password, Secret(body.password), digest)
         command = command_from(
             ShareCreate,
             body,

@@ -10,6 +10,7 @@ from raftfs.common.http import Request, Response, header_names, json_response
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
+from raftfs.common.redaction import RedactedDict, redact
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
@@ -174,9 +175,9 @@ class TokenRoutes(RouteGroup):
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         if request.query.get("disabled"):
-            secret = self.service.reader.s3_secret(request.path)
+            secret = redact(self.service.reader.s3_secret(request.path))
         else:
-            secret = self.service.access.s3_secret(request.path)
+            secret = redact(self.service.access.s3_secret(request.path))
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
         data_format = self.service.reader.applied_position().format
@@ -189,7 +190,7 @@ class TokenRoutes(RouteGroup):
             # An older gateway would not check the actions that only S3 tells apart.
             raise NotFound(f"the S3 key {request.path!r} has actions or a policy: upgrade the gateway to use it")
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
-        found = {"secret": secret, "chosen": is_chosen, "restriction": restriction}
+        found = RedactedDict(secret=str(secret), chosen=is_chosen, restriction=restriction)
         return json_response(found, headers=headers)
 
     @json_write_endpoint(
@@ -257,6 +258,7 @@ def _person_json(token: Token) -> dict[str, Any]:
 
 
 def _chosen_key_digest(name: str, secret: str) -> bytes | None:
+    secret = redact(secret)
     return digest_of(s3_token(secret, name))
 
 

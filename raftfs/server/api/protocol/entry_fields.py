@@ -95,6 +95,7 @@ def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
             raise InvalidRequest(f"duplicate header {name}")
         metadata[key] = percent_decode(value, f"header {name}")
     if metadata:
+        del value  # the last header may be Authorization
         check_metadata(metadata)
     return metadata
 

@@ -25,6 +25,7 @@ from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.addresses import in_the_clear
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver, read_body
+from raftfs.common.redaction import Redacted, RedactedDict, Secret, redact
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import (
     AuthorizationPending,
@@ -67,7 +68,7 @@ class Metadata(msgspec.Struct):
     token_endpoint_auth_methods_supported: list[str] | None = None
 
 
-class _Tokens(msgspec.Struct):
+class _Tokens(Redacted, msgspec.Struct):
     id_token: str
     access_token: str
 
@@ -190,9 +191,9 @@ class IdentityProvider:
         Raises AuthorizationPending."""
         if isinstance(code, str):
             verifier, _, device_code = code.partition(".")
-            form = {"grant_type": _DEVICE_GRANT, "device_code": device_code, "code_verifier": verifier}
+            form = RedactedDict({"grant_type": _DEVICE_GRANT, "device_code": device_code, "code_verifier": verifier})
         else:
-            form = {"grant_type": "authorization_code", **code.model_dump(exclude={"nonce"})}
+            form = RedactedDict({"grant_type": "authorization_code", **code.model_dump(exclude={"nonce"})})
         if (url := (await self.discover()).metadata.token_endpoint) is None:
             raise SignInFailed(f"the identity provider {self.config.name} has no token endpoint")
         tokens, client_id = await self._post_as_client(url, form, _Tokens), self.config.client_id or ""
@@ -201,7 +202,7 @@ class IdentityProvider:
             raise InvalidJwt(f"the ID token was issued to the client {quoted(claims['azp'])}, not to {client_id!r}")
         if not isinstance(code, str) and claims.get("nonce") != code.nonce:
             raise InvalidJwt("the ID token's nonce is not that of this sign-in: sign in again")
-        return claims, tokens.access_token
+        return claims, Secret(tokens.access_token)
 
     async def add_userinfo(self, claims: Claims, access_token: str) -> Claims:
         """Return the claims of an ID token, plus those that only the userinfo endpoint reports."""
@@ -289,11 +290,11 @@ class IdentityProvider:
         name = self.config.name
         self._rate_limiter.take(name, f"sign-in with {name}", limits.PROVIDER_REQUESTS_PER_S_MAX, self._monotonic_s())
         client_id = self.config.client_id or ""
-        secret = files.client_secret or ""
+        secret = redact(files.client_secret or "")
         if method == _BASIC:  # Okta rejects a request that also names the client in the form
-            credentials = base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(secret)}".encode()).decode()
+            credentials = redact(base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(secret)}".encode()).decode())
             return await self._request(url, files.tls, f"Basic {credentials}", form=form)
-        form = {**form, "client_id": client_id}
+        form = RedactedDict({**form, "client_id": client_id})
         if method == _POST:
             form["client_secret"] = secret
         return await self._request(url, files.tls, form=form)
@@ -308,6 +309,7 @@ class IdentityProvider:
         accept: str = "application/json",
     ) -> _Response:
         """Send a GET request, or a POST request with ``form``. Redirects are not followed."""
+        authorization = redact(authorization)
         self._require_secure(url)
         headers = {"Accept": accept, "Accept-Encoding": "identity"}
         if authorization is not None:

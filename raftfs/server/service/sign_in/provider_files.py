@@ -13,6 +13,7 @@ from joserfc.jwk import Key
 
 from raftfs.common.disk import text_files
 from raftfs.common.net.tls import client_context
+from raftfs.common.redaction import redact
 from raftfs.errors import ConfigError
 from raftfs.server.service.sign_in.verification import import_keys
 
@@ -51,7 +52,7 @@ def read_provider_files(config: ProviderConfig) -> ProviderFiles:
 def _read_secret(path: Path) -> str:
     if not (secret := text_files.read(path).strip()):
         raise ValueError("it is empty")
-    return secret
+    return redact(secret)
 
 
 def _read_keys(path: Path) -> list[Key]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from raftfs import limits
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.http.request import ClientInfo
+from raftfs.common.redaction import redact
 from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     Forbidden,
@@ -93,7 +94,8 @@ class SignInService:
     async def _sign_in(
         self, request: SignInRequest, write: WriteOptions, client: ClientInfo, attempt: _Attempt
     ) -> None:
-        timeout_s, code = self._proposer.timeout_s(write.timeout_s), request.authorization or request.device_code
+        timeout_s = self._proposer.timeout_s(write.timeout_s)
+        code = request.authorization or redact(request.device_code)
         self._proposer.require_data_format(Since.SIGN_IN)
         if code is None:
             provider, claims = await self._verify_workload(request.provider, request.jwt or "", timeout_s, attempt)
@@ -119,6 +121,7 @@ class SignInService:
     async def _verify_workload(
         self, name: str | None, text: str, timeout_s: float, attempt: _Attempt
     ) -> tuple[IdentityProvider, Claims]:
+        text = redact(text)
         if not self.providers:
             raise SignInFailed(f"node {self._context.config.id} has no identity provider in [[auth.providers]]")
         from raftfs.server.service.sign_in.verification import Jwt, quoted
