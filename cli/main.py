@@ -8,7 +8,7 @@ import os
 import sys
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftfs.client.http import one_shot
 from raftfs.common import paths
@@ -146,8 +146,12 @@ def _report_error(command: str, error: BaseException) -> int:
     return output.report_fast_path_error(command, error)
 
 
-def __getattr__(name: str) -> Any:
-    """Import ``app``, the typer app with all commands, on first access."""
-    if name != "app":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return import_module("raftfs_cli.dispatch").app
+if TYPE_CHECKING:
+    from raftfs_cli.dispatch import app as app
+else:  # type checkers would accept every misspelled name
+
+    def __getattr__(name: str) -> Any:
+        """Import ``app``, the typer app with all commands, on first access."""
+        if name != "app":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return import_module("raftfs_cli.dispatch").app

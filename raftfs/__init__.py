@@ -15,11 +15,16 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from raftfs import errors
+from raftfs import errors as errors
 from raftfs.compatibility.client_only import ServerPackageGuard, explain_import_error
 from raftfs.compatibility.import_aliases import AliasFinder
 
 if TYPE_CHECKING:
+    from raftfs import client as client
+    from raftfs import config as config
+    from raftfs import limits as limits
+    from raftfs import models as models
+    from raftfs import testing as testing
     from raftfs.client import AsyncClient as AsyncClient
     from raftfs.client import AsyncLease as AsyncLease
     from raftfs.client import AsyncReader as AsyncReader
@@ -169,15 +174,17 @@ sys.meta_path.insert(0, AliasFinder())
 sys.meta_path.insert(0, ServerPackageGuard())
 
 
-def __getattr__(name: str) -> Any:
-    if name not in _MODULE_BY_NAME:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    try:
-        return getattr(import_module(_MODULE_BY_NAME[name]), name)
-    except ImportError as error:
-        if (reason := explain_import_error(f"raftfs.{name}", error)) is None:
-            raise
-        raise errors.ConfigError(reason) from error
+if not TYPE_CHECKING:  # type checkers would accept every misspelled name
+
+    def __getattr__(name: str) -> Any:
+        if name not in _MODULE_BY_NAME:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        try:
+            return getattr(import_module(_MODULE_BY_NAME[name]), name)
+        except ImportError as error:
+            if (reason := explain_import_error(f"raftfs.{name}", error)) is None:
+                raise
+            raise errors.ConfigError(reason) from error
 
 
 def __dir__() -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from os import PathLike
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 from raftfs import limits
 from raftfs.client.api.leases import HeldLease
@@ -14,6 +14,7 @@ from raftfs.client.api.transfer import OnError, TreeSummary
 from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
+from raftfs.client.argument_types import BinaryReader, BinaryWriter, check_local_path, wrong_type
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http import encoding
@@ -33,6 +34,7 @@ from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
 from raftfs.common.paths import StorePath
 from raftfs.common.revisions import FileRevision, StoreRevision
+from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 
 
@@ -78,9 +80,9 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
     fork: the child process opens its own connections.
     """
 
-    async def put(
+    async def _put(
         self,
-        local: StrPath | IO[bytes],
+        local: StrPath | IO[bytes] | BinaryReader,
         remote: StorePath,
         *,
         progress: bool | ProgressCallback | None = None,
@@ -116,9 +118,10 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         if isinstance(local, (str, PathLike)):
             body = await to_thread(_open_upload_source, local, name)
         else:
+            file = cast("IO[bytes]", local)
             if progress:
-                expected_size = await run_callers_code(measure_rest, local)
-            body = await open_body(local)
+                expected_size = await run_callers_code(measure_rest, file)
+            body = await open_body(file)
         with progress_reporter(progress, name) as report:
             tally = Tally(report, expected_size if body.size is None else body.size, 1)
             return await self._upload_file(
@@ -127,10 +130,12 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
                 parents=parents, ack=ack, checksum=checksum, object_lock=object_lock, lease=lease,
             )  # fmt: skip
 
-    async def get(
+    put = extended_method(_put)
+
+    async def _get(
         self,
         remote: StorePath,
-        local: StrPath | IO[bytes],
+        local: StrPath | IO[bytes] | BinaryWriter,
         *,
         progress: bool | ProgressCallback | None = None,
         consistency: Consistency = "linearizable",
@@ -158,8 +163,10 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         target: Path | IO[bytes]
         if isinstance(local, (str, PathLike)):
             target = await to_thread(_download_destination, local, name)
+        elif hasattr(local, "write"):
+            target = cast("IO[bytes]", local)
         else:
-            target = local
+            raise wrong_type("local", "a local path or a binary file object", local)
         with progress_reporter(progress, name) as report:
             tally = Tally(report, None, 1)
             with adding_hints_to_errors(is_a_directory="use get_tree to download a directory"):
@@ -168,6 +175,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         if isinstance(target, Path):
             await to_thread(durability.flush_names, [target])
         return size
+
+    get = extended_method(_get)
 
     async def put_tree(
         self,
@@ -192,6 +201,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         Raises the same errors as ``put``; NotADirectoryError; InvalidPath for a local name that is not valid in the
         store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
+        check_local_path("local", local)
         top = paths.normalize_target(remote)
         tree = await tree_upload.scan_for_upload(self, Path(local), top)
         with deferring_local_errors(on_error) as report_error:
@@ -229,6 +239,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
 
         Raises NotFound, NotADirectory, OSError, and InvalidPath for such a name.
         """
+        check_local_path("local", local)
         local = remote_spellings.require_local_destination(local)
         target = LocalTarget(local, paths.normalize(remote), Omissions(on_error))
         revision = await self._resolve_revision(revision, at)

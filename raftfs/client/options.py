@@ -11,6 +11,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.client import connections
+from raftfs.client.argument_types import check_local_path
 from raftfs.client.connections import Connection
 from raftfs.client.environment import (
     CA_VARIABLE,
@@ -113,14 +114,15 @@ class Configured(EarlierNames):
         if cert is None and key is None:
             cert = defaults.cert
             key = defaults.key
+        for name, path in (("ca", ca), ("cert", cert), ("key", key)):
+            if path is not None:
+                check_local_path(name, path)
         ca, cert, key = (None if path is None else os.path.abspath(path) for path in (ca, cert, key))
         if token is None and jwt is None:
             token = redact(defaults.token)
             jwt = redact(defaults.jwt)
-        for name, given in (("token", token), ("jwt", jwt)):
-            if not isinstance(given, str | None):
-                kind = bytes if isinstance(given, bytes) else type(given)  # not the redacted subclass
-                raise ConfigError(f"{name} must be a str, not {kind.__name__}")
+        _check_credential_type("token", token)
+        _check_credential_type("jwt", jwt)
         token = None if token is None else absolute_token_reference(token)
         jwt = None if jwt is None or token is not None else absolute_token_reference(jwt)
         urls = resolve_endpoints(defaults.endpoints)
@@ -142,6 +144,12 @@ class Configured(EarlierNames):
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({list(self.options.endpoints)!r})"
+
+
+def _check_credential_type(name: str, given: object) -> None:
+    if not isinstance(given, str | None):
+        kind = bytes if isinstance(given, bytes) else type(given)  # not the redacted subclass
+        raise ConfigError(f"{name} must be a str, not {kind.__name__}")
 
 
 def _choose_defaults(endpoints: str | Iterable[str] | None, connection: str | Connection | None) -> Connection:

@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 __all__ = ["ClusterError", "LocalCluster", "Simulation", "SimulationFailed"]
 
 
-def __getattr__(name: str) -> Any:
-    if name not in ("Simulation", "SimulationFailed"):
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module("raftfs.fault_injection.simulation"), name)
+if not TYPE_CHECKING:  # type checkers would accept every misspelled name
+
+    def __getattr__(name: str) -> Any:
+        if name not in ("Simulation", "SimulationFailed"):
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module("raftfs.fault_injection.simulation"), name)

@@ -30,6 +30,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.update_queue import Turn, UpdateQueues, inside_change
 from raftfs.client.api.writing import send_body, send_stream
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.callbacks import call_for_result
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, Source, StreamBody, open_body
@@ -271,6 +272,8 @@ class FileOperationsMixin(ListingMixin):
         Raises NotFound (without ``default``), DeadlineExceeded if that time has passed, and the errors of ``change``,
         ``read`` and ``write``. An attempt that raises UnknownOutcome is never repeated.
         """
+        if not callable(change):
+            raise wrong_type("change", "a function", change)
         normal = paths.normalize(path)
         patience_s = self.options.deadline_s if timeout is None else timeout
         check_duration("timeout", patience_s)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.legacy import send_page_request
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
@@ -264,6 +265,8 @@ class ListingMixin(BaseClientMixin):
         nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
         ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest, and Pruned if a match was pruned.
         """
+        if not isinstance(pattern, str):
+            raise wrong_type("pattern", "a str", pattern)
         # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
         if pattern.endswith("//") or ("//" in pattern and _WILDCARD.search(pattern)):
             raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")

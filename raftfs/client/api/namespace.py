@@ -11,6 +11,7 @@ from pydantic import BaseModel
 
 from raftfs.client.api import legacy
 from raftfs.client.api.listing import ListingMixin
+from raftfs.client.argument_types import blame_argument
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import Model, read_response
 from raftfs.common.redaction import redact_arguments, secret_positions
@@ -106,7 +107,11 @@ class Call(Generic[P, T]):
         async def run(client: object, /, *args: Any, **kwargs: Any) -> T:
             if secrets:
                 args = redact_arguments(secrets, args, kwargs)
-            return await start(client, *args, **kwargs)
+            try:
+                return await start(client, *args, **kwargs)
+            except (AttributeError, TypeError) as error:
+                blame_argument(error, function, args, kwargs)
+                raise
 
         self.namespace = namespace
         self.start = start  # unlike ``run``, it rejects wrong arguments before it is awaited

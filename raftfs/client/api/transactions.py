@@ -19,6 +19,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.staging import ContentStager
+from raftfs.client.argument_types import check_local_path
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody, open_local_body, spool_to_seekable
@@ -179,6 +180,7 @@ class Transaction:
     ) -> None:
         """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
         pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
+        check_local_path("local", local)
         os.stat(local)
         self._add_write(
             Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,

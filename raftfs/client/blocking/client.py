@@ -16,6 +16,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.namespace import CALLS
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.update_queue import allowing_nested_updates
+from raftfs.client.argument_types import blame_argument
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.arguments import ArgumentPreparer
 from raftfs.client.blocking.iterators import BlockingIterator, Watch
@@ -61,7 +62,11 @@ def blocking_method(
         values = list(args)
         relay = preparer.prepare(values, kwargs)
         method: Callable[..., Coroutine[Any, Any, T]] = call
-        return client._run_on_loop(lambda c: call_with_usage_hint(method, c, *values, **kwargs), relay)
+        try:
+            return client._run_on_loop(lambda c: call_with_usage_hint(method, c, *values, **kwargs), relay)
+        except (AttributeError, TypeError) as error:
+            blame_argument(error, call, args, kwargs)
+            raise
 
     # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
@@ -179,8 +184,8 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     compose = blocking_method(AsyncClient.compose)
     set_metadata = blocking_method(AsyncClient.set_metadata)
 
-    put = blocking_method(AsyncClient.put)
-    get = blocking_method(AsyncClient.get)
+    put = extended_method(blocking_method(AsyncClient._put))
+    get = extended_method(blocking_method(AsyncClient._get))
     put_tree = blocking_method(AsyncClient.put_tree)
     get_tree = blocking_method(AsyncClient.get_tree)
 

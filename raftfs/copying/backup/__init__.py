@@ -9,8 +9,8 @@ secret is stored in clear text, something is left out without a report, or a res
 requested it. This package never imports the server.
 """
 
-from pathlib import Path
-
+from raftfs.client.argument_types import check_local_path
+from raftfs.client.options import StrPath
 from raftfs.copying.backup.archive.manifest import Info
 from raftfs.copying.backup.archive.store import BackupDirectory, Source, local_backup_path
 from raftfs.copying.backup.archive.tar import TarSource
@@ -50,12 +50,13 @@ __all__ = [
 ]
 
 
-def open_source(path: Path | str) -> Source:
+def open_source(path: StrPath) -> Source:
     """Open a backup directory or tar file for reading; close it when you are done. While it is open, no other process
     can modify the directory.
 
     Raises NotFound, InvalidRequest if it is not a backup directory, Conflict if another process is modifying it,
     CorruptData, OSError.
     """
+    check_local_path("path", path)
     path = local_backup_path(path)
     return TarSource(path) if path.is_file() else BackupDirectory(path, exclusive=False)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import io
 import time
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api.admin.cluster import Cluster
+from raftfs.client.argument_types import check_local_path, local_path, wrong_type
+from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.common.disk.private_files import open_private
@@ -18,6 +21,7 @@ from raftfs.copying.backup.archive.bundle_catalog import BundledChunkCatalog
 from raftfs.copying.backup.archive.exclusive_file import create_file_exclusively
 from raftfs.copying.backup.archive.store import BackupDirectory, local_backup_path, translate_disk_full_error
 from raftfs.copying.backup.archive.tar import TarWriter
+from raftfs.copying.backup.arguments import check_client
 from raftfs.copying.backup.creating.backup_run import BackupOptions, BackupRun
 from raftfs.copying.backup.creating.lineage import newest_backup_per_history
 from raftfs.copying.backup.report import report_backup
@@ -26,13 +30,13 @@ from raftfs.copying.backup.result import Created
 
 async def create(
     client: AsyncClient,
-    directory: Path,
+    directory: StrPath,
     *,
     recipients: Sequence[str] = (),
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     full: bool = False,
-    defer_report: Path | None = None,
+    defer_report: StrPath | None = None,
 ) -> Created:
     """Add a point-in-time backup of a cluster to a backup directory, which is created if necessary. It holds the
     files, their versions and locks, the snapshots and the configuration.
@@ -54,6 +58,9 @@ async def create(
     rolled back or replaced during the backup, InvalidPath if ``directory`` looks like a remote location, OSError, and
     any error from reading the cluster.
     """
+    check_client(client)
+    check_local_path("directory", directory)
+    defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     directory = local_backup_path(directory)
     started_s = time.monotonic()
     options = BackupOptions.checked(recipients, report, concurrency, full=full)
@@ -75,19 +82,24 @@ async def create(
 
 async def create_tar(
     client: AsyncClient,
-    stream: IO[bytes],
+    stream: IO[bytes] | io.BufferedIOBase,
     *,
     where: str = "the stream",
     recipients: Sequence[str] = (),
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
-    defer_report: Path | None = None,
+    defer_report: StrPath | None = None,
 ) -> Created:
     """Write a full point-in-time backup of a cluster to a binary stream, in tar format.
 
     ``where`` is the name of the stream in error messages. An interrupted tar stream has no manifest and cannot be
     restored. The other arguments and errors are the same as for ``create``.
     """
+    check_client(client)
+    if not hasattr(stream, "write"):
+        raise wrong_type("stream", "a binary file object", stream)
+    stream = cast("IO[bytes]", stream)
+    defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     started_s = time.monotonic()
     done = await _write_tar(client, stream, where, BackupOptions.checked(recipients, report, concurrency))
     await report_backup(client, done.backup, "a tar stream", started_s, defer_report)
@@ -105,16 +117,19 @@ async def _write_tar(client: AsyncClient, stream: IO[bytes], where: str, options
 
 async def create_tar_file(
     client: AsyncClient,
-    path: Path,
+    path: StrPath,
     *,
     recipients: Sequence[str] = (),
     report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
-    defer_report: Path | None = None,
+    defer_report: StrPath | None = None,
 ) -> Created:
     """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
     is complete and durable. Also raises AlreadyExists if ``path`` exists, and Conflict if another backup is being
     written to it."""
+    check_client(client)
+    check_local_path("path", path)
+    defer_report = None if defer_report is None else local_path("defer_report", defer_report)
     path = local_backup_path(path)
     started_s = time.monotonic()
     with translate_disk_full_error(path), create_file_exclusively(path) as stream:

@@ -19,12 +19,15 @@ from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.client.api import legacy
 from raftfs.client.api.admin.cluster import Cluster
+from raftfs.client.argument_types import local_path
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import read_response
+from raftfs.client.options import StrPath
 from raftfs.client.threads import run_in_thread
 from raftfs.common.disk.private_files import replace_private
 from raftfs.common.disk.remote_spellings import require_local
 from raftfs.copying.backup.archive.manifest import Info
+from raftfs.copying.backup.arguments import check_client
 from raftfs.errors import Conflict, InvalidRequest, RaftfsError
 from raftfs.models.monitoring import BackupRequest
 
@@ -68,13 +71,15 @@ async def report_backup(
         log.warning("the backup is complete, but the dashboard may not show it: %s", error.detail)
 
 
-async def send_report(client: AsyncClient, file: Path) -> None:
+async def send_report(client: AsyncClient, file: StrPath) -> None:
     """Send the report that a backup with ``defer_report`` has saved in ``file``, so that the dashboard shows the
     backup.
 
     Raises InvalidRequest if the file is not such a report, Conflict if the backup is of another cluster, OSError, and
     any error from the cluster.
     """
+    check_client(client)
+    file = local_path("file", file)
     data = await run_in_thread(require_local(file).read_bytes)
     try:
         report = msgspec.json.decode(data, type=_Report)

@@ -12,11 +12,12 @@ import shlex
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
 from raftfs import limits
 from raftfs.client import AsyncClient
+from raftfs.client.argument_types import local_path
+from raftfs.client.options import StrPath
 from raftfs.client.progress import ProgressCallback
 from raftfs.client.threads import open_in_thread, run_in_thread
 from raftfs.common import buckets, paths
@@ -24,6 +25,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.sealed_secrets import unseal
 from raftfs.copying.backup.archive.store import Source
+from raftfs.copying.backup.arguments import check_client, check_source
 from raftfs.copying.backup.capabilities import Capabilities, find_capabilities
 from raftfs.copying.backup.restoring.bucket_restore import BucketOptions, BucketRestore
 from raftfs.copying.backup.restoring.cluster_restore import ClusterOptions, ClusterRestore
@@ -51,7 +53,7 @@ async def restore(
     source: Source,
     *,
     name: str | None = None,
-    identity: Path | None = None,
+    identity: StrPath | None = None,
     object_lock: bool = True,
     history: bool = True,
     report: ProgressCallback | None = None,
@@ -74,6 +76,9 @@ async def restore(
     if the identity does not fit, CorruptData if the backup is corrupt (after all intact files are restored), and any
     error from writing to the cluster.
     """
+    check_client(client)
+    check_source(source)
+    identity = None if identity is None else local_path("identity", identity)
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
         omissions = Omissions()
         secrets = None
@@ -131,11 +136,14 @@ async def _restore_everything(
 
 
 async def restore_secrets(
-    client: AsyncClient, source: Source, identity: Path, *, name: str | None = None
+    client: AsyncClient, source: Source, identity: StrPath, *, name: str | None = None
 ) -> tuple[str, ...]:
     """Add a backup's tokens, S3 keys, share links and bindings to a cluster, which can be in use, and return notes on
     what was added and left out. Those that the cluster has under the same name stay. Requires ``admin:/`` and data
     format 6. Raises NotFound if the backup has no secrets, and InvalidRequest if the identity does not fit."""
+    check_client(client)
+    check_source(source)
+    identity = local_path("identity", identity)
     with closing(await open_in_thread(BackupContents, source, name)) as contents:
         if contents.secrets is None:
             raise NotFound(f"backup {contents.info.name} has no secrets, because it was created without a recipient")
@@ -180,6 +188,8 @@ async def restore_paths(
     is not overwritten, and raises Conflict. Also raises NotFound if the backup does not contain a path, InvalidRequest,
     and the errors of ``restore``.
     """
+    check_client(client)
+    check_source(source)
     tops = [paths.normalize(top) for top in tops]
     if not tops or (to is not None and len(tops) != 1):
         raise InvalidRequest("specify the paths to restore; a different target can be given only for a single path")

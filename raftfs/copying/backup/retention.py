@@ -6,8 +6,9 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from pathlib import Path
 
+from raftfs.client.argument_types import check_local_path, wrong_type
+from raftfs.client.options import StrPath
 from raftfs.copying.backup.archive.manifest import Info
 from raftfs.copying.backup.archive.store import BackupDirectory, local_backup_path
 from raftfs.copying.backup.verify import ObjectReferences
@@ -53,14 +54,15 @@ class Pruned:
     """The size of the removed objects in bytes."""
 
 
-def list_backups(directory: Path) -> list[Info]:
+def list_backups(directory: StrPath) -> list[Info]:
     """Return the completed backups in a directory, oldest first. Raises NotFound, InvalidRequest, Conflict,
     CorruptData."""
+    check_local_path("directory", directory)
     with closing(BackupDirectory(local_backup_path(directory), exclusive=False)) as target:
         return target.list_backups()
 
 
-def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_histories: bool = False) -> Pruned:
+def prune(directory: StrPath, policy: Policy, *, dry_run: bool = False, across_histories: bool = False) -> Pruned:
     """Delete the backups that ``policy`` does not keep, and the data that only they reference. Blocks until done.
 
     The policy applies to each history (``Info.history``) separately, so that backups taken after a rollback or
@@ -72,6 +74,9 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
     Raises InvalidRequest if all numbers in the policy are 0, Conflict if another process is using the directory,
     CorruptData, OSError.
     """
+    check_local_path("directory", directory)
+    if not isinstance(policy, Policy):
+        raise wrong_type("policy", "a Policy", policy)
     if max(policy.last, policy.daily, policy.weekly, policy.monthly) < 1:
         raise InvalidRequest("cannot prune backups: specify how many backups to keep")
     directory = local_backup_path(directory)

@@ -14,6 +14,7 @@ from raftfs.copying.backup.archive.chunk_reader import BackupChunkReader
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import FileLine, VersionLine
 from raftfs.copying.backup.archive.store import Source
+from raftfs.copying.backup.arguments import check_source
 from raftfs.copying.backup.restoring.version_restore import as_version
 from raftfs.errors import NotFound
 
@@ -37,6 +38,7 @@ class Version:
 def list_versions(source: Source, path: str, *, name: str | None = None) -> list[Version]:
     """Return the versions and delete markers at and below a path, sorted by path and then newest first. ``name``: the
     backup; the default is the newest. Blocks. Raises NotFound if it has none, and CorruptData."""
+    check_source(source)
     path = paths.normalize(path)
     found: dict[str, list[Version]] = {}
     with closing(BackupContents(source, name)) as contents:
@@ -56,6 +58,7 @@ def read_version(
     the default is the newest backup that has the version. Blocks. Raises NotFound, also for a delete marker, and
     CorruptData.
     """
+    check_source(source)
     path = paths.normalize(path)
     names: list[str | None] = [name]
     if name is None and version_id is not None:

@@ -14,6 +14,7 @@ from raftfs.common.wording import plural
 from raftfs.copying.backup.archive import manifest
 from raftfs.copying.backup.archive.manifest import BackupChunk, Info
 from raftfs.copying.backup.archive.store import MARKER_FILE, Source, object_path
+from raftfs.copying.backup.arguments import check_source
 from raftfs.errors import CorruptData, NotFound
 
 
@@ -119,6 +120,7 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
     ``moved`` is a progress callback, called with the number of bytes read so far. Unreferenced objects are not errors,
     because an interrupted backup leaves them behind. Raises DataTooNew, OSError.
     """
+    check_source(source)
     report = Report(notes=list(source.notes()))
     with closing(ObjectReferences()) as references:
         names = source.names()

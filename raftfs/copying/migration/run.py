@@ -12,6 +12,8 @@ from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
+from raftfs.client.argument_types import wrong_type
+from raftfs.copying.backup.arguments import check_client
 from raftfs.copying.migration import hidden_keys, target_bucket
 from raftfs.copying.migration.copying import KeyCopier
 from raftfs.copying.migration.directories import DirectoryCleaner
@@ -69,6 +71,9 @@ async def import_buckets(
     Raises Unavailable or Unauthorized if the source fails as a whole, NotFound for a bucket that it lacks, and the
     cluster's errors, such as StorageFull.
     """
+    check_client(client)
+    if not isinstance(source, S3Source):
+        raise wrong_type("source", "an S3Source", source)
     if dry_run and verify:
         raise errors.InvalidRequest("a run is either a dry run or a verification")
     if jobs < 1:

@@ -17,6 +17,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits
+from raftfs.client.options import StrPath
 from raftfs.common.disk import fsync, remote_spellings
 from raftfs.common.disk.private_files import open_private
 from raftfs.common.disk.space import is_out_of_space
@@ -72,7 +73,7 @@ class Source(Protocol):
     def close(self) -> None: ...
 
 
-def local_backup_path(path: Path | str) -> Path:
+def local_backup_path(path: StrPath) -> Path:
     """Return the path of a backup directory or tar file. Raises InvalidPath if it looks like a remote location."""
     return remote_spellings.require_local(
         path, "To keep backups off site or in a bucket, use restic or rclone (docs/operations/off-site-backup.md)"
