@@ -16,6 +16,7 @@ from raftfs.client import AsyncClient, Client
 from raftfs.client.connections import Connection
 from raftfs.client.options import StrPath
 from raftfs.common.net.addresses import in_the_clear
+from raftfs.common.redaction import redact_keywords
 from raftfs.config import NodeConfig
 from raftfs.config_warnings import find_node_warnings
 from raftfs.embedded.log_level import apply_log_level
@@ -150,12 +151,14 @@ class Node(Generic[C_co]):
         certificate nor credentials from the environment. Type checkers infer ``AsyncClient`` only for the target of
         ``async with ... as``; elsewhere, use ``async_client``.
         """
+        redact_keywords(cast("dict[str, Any]", options))
         if self._on_loop is not None:
             return self.async_client(**options)
         return Client(None, connection=self._connection(), **options)
 
     def async_client(self, **options: Unpack[ClientOptions]) -> AsyncClient:
         """Like ``client``, but always return an ``AsyncClient``."""
+        redact_keywords(cast("dict[str, Any]", options))
         return AsyncClient(None, connection=self._connection(), **options)
 
     def status(self) -> NodeStatus:
