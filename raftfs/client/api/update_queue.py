@@ -35,7 +35,9 @@ def allowing_nested_updates(update: F) -> F:
 
     @functools.wraps(update)
     def run(client: object, /, path: object, change: Callable[[bytes], object], **options: Any) -> Any:
-        return update(client, path, inside_change()(change), **options)
+        if callable(change):  # otherwise ``update`` rejects it
+            change = inside_change()(change)
+        return update(client, path, change, **options)
 
     run.__annotations__ = update.__annotations__  # from Python 3.14 on, ``wraps`` does not copy assigned annotations
     return cast("F", run)
