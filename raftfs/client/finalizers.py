@@ -35,7 +35,7 @@ class Finalizer:
     """Calls ``close`` once: on ``run``, when ``owner`` is garbage collected, or at exit. A forked child also does."""
 
     def __init__(self, owner: object, close: Callable[[], object]) -> None:
-        self._owner = weakref.ref(owner, self._on_collected)
+        self._owner: weakref.ref[object] | None = weakref.ref(owner, self._on_collected)
         _pending[self] = close
 
     def _on_collected(self, _: object, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
@@ -44,6 +44,7 @@ class Finalizer:
 
     def run(self) -> None:
         close = _pending.pop(self, None)
+        self._owner = None  # Python would discard a KeyboardInterrupt that arrives in the callback
         if close is not None:
             close()
 

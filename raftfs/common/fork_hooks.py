@@ -35,6 +35,13 @@ def notice_fork() -> None:
             _call_hooks()
 
 
+def never_finalize(inherited: object) -> None:
+    """Keep an object of the parent alive, even at exit, when Python clears global variables."""
+    import ctypes
+
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(inherited))
+
+
 def _call_hooks() -> None:
     global _pid
     for hook in _hooks:

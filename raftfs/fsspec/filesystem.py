@@ -175,7 +175,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Only a filesystem with ``at`` has a state. Its copies are not cached, so they borrow the connections of one
         that is: a task queue may keep thousands of them."""
-        vars(self).update(state)
+        self._revision = state["_revision"]
+        self._created_at = state["_created_at"]
         if not self.asynchronous:
             options = {name: value for name, value in self.storage_options.items() if name != "at"}
             self._client_owner = type(self)(**options)

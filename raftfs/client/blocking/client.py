@@ -121,9 +121,15 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         notice_fork()
         with _lock:
-            self._closed, self._runtime = True, None
-        if self._finalizer is not None:
-            self._finalizer.run()
+            runtime = self._runtime
+            self._closed = True
+            self._runtime = None
+        try:
+            if runtime is not None:
+                runtime.stop()
+        finally:
+            if self._finalizer is not None:
+                self._finalizer.run()  # completes a stop that Ctrl-C has interrupted
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (*super().__reduce__(), {"_is_copy": True})

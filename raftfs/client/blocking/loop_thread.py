@@ -145,7 +145,7 @@ class EventLoopThread:
         try:
             self._start()
         except BaseException:  # after Ctrl-C, nobody else could stop the thread
-            self._request_stop()
+            self.request_stop()
             raise
 
     def _start(self) -> None:
@@ -291,7 +291,8 @@ class EventLoopThread:
     def _has_thread_ended(self) -> bool:
         return self._thread is not None and (sys.is_finalizing() or not self._thread.is_alive())
 
-    def _request_stop(self) -> None:
+    def request_stop(self) -> None:
+        """Let the thread end, without waiting for it."""
         with self._lock:
             if self._has_loop:
                 self._schedule(self.loop.stop)
@@ -301,7 +302,7 @@ class EventLoopThread:
         """Cancel all coroutines, stop the loop and join the thread."""
         if self.is_inherited:
             return
-        self._request_stop()
+        self.request_stop()
         if self.is_current:
             return
         if self._thread is None:

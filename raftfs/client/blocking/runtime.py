@@ -13,7 +13,7 @@ from raftfs.client.blocking.log_relay import LOG_RELAY
 from raftfs.client.blocking.loop_thread import CallGroup, EventLoopThread
 from raftfs.client.callbacks import CallbackRelay
 from raftfs.client.options import Options
-from raftfs.common.fork_hooks import after_fork
+from raftfs.common.fork_hooks import after_fork, never_finalize
 
 T = TypeVar("T")
 
@@ -48,8 +48,14 @@ class _Backend:
         self._is_retired = True
         if _shared.get(self._key) is self:
             _shared.pop(self._key, None)
-        if not self._users and _running.pop(self, False):
-            self._stop()
+        if self._users:
+            return
+        try:
+            if _running.pop(self, False):
+                self._stop()
+        except BaseException:  # Ctrl-C
+            self.thread.request_stop()
+            raise
 
     def _stop(self) -> None:
         if self.thread.is_current:  # the last reference to the client, such as an open file, can be dropped anywhere
@@ -69,15 +75,16 @@ class _Backend:
 
 
 _shared: Final[dict[Hashable, _Backend]] = {}
-_running: Final[dict[_Backend, bool]] = {}
-"""Whoever removes a backend stops it. A forked child keeps those of its parent, as both share their selectors."""
+_running: Final[dict[_Backend, bool]] = {}  # whoever removes a backend stops it
 
 
 def _abandon_inherited_backends() -> None:
     _shared.clear()
     for backend in list(_running):
+        never_finalize(backend)  # it shares a selector with the parent
         # These copies would hide from a server that the parent has closed a connection, or has died.
         backend.client._transport.channel.close_sockets()
+    _running.clear()
 
 
 after_fork(_abandon_inherited_backends)

@@ -31,6 +31,7 @@ from raftfs.client.http.send_watchdog import BodySender
 from raftfs.client.http.write_buffers import WriteBufferPool
 from raftfs.client.options import Options
 from raftfs.common.contexts import fresh_context
+from raftfs.common.fork_hooks import never_finalize
 from raftfs.common.loop_shutdown import ShutdownHook
 from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.common.net.tls import client_context, explain_certificate_error
@@ -39,9 +40,6 @@ from raftfs.common.outgoing.multiplexing import MultiplexedConnection, Multiplex
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, discard_session, new_session
 from raftfs.errors import ConfigError
 from raftfs.models import LeaderStatus
-
-_orphaned_connections: list[object] = []
-"""Connections of a parent process. Closing them would remove the parent's sockets from the selector that both share."""
 
 
 @dataclass(frozen=True)
@@ -181,7 +179,8 @@ class Channel:
             for session in self._sessions.values():
                 discard_session(session)
         elif self._sessions:
-            _orphaned_connections.extend([self._pool, *self._sessions.values()])
+            # Closing them would remove the parent's sockets from the selector that both processes share.
+            never_finalize([self._pool, *self._sessions.values()])
         self._sessions = {}
         self._sockets = WeakSet()
 
@@ -262,7 +261,10 @@ class Channel:
     def run_from_finalizer(self, close: Callable[[], Coroutine[None, None, None]]) -> None:
         """Run ``close`` from any thread, and wait a limited time for it unless waiting could deadlock."""
         pid, loop = self._owner or (None, None)
-        if loop is None or pid != os.getpid() or not loop.is_running():
+        if pid != os.getpid():
+            self._orphan_connections()
+            return
+        if loop is None or not loop.is_running():
             return
         closing = asyncio.run_coroutine_threadsafe(close(), loop)
         if loop is not asyncio._get_running_loop():
