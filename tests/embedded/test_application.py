@@ -89,6 +89,49 @@ def test_frozen_node_dies_with_the_application_although_a_fork_lives(tmp_path: P
         wait_until("the end of the node", lambda: is_released(config))
 
 
+def test_fork_without_hooks_releases_a_node_on_the_loop_at_its_first_call(tmp_path: Path) -> None:
+    (config,) = configure(tmp_path)
+    source = """
+        async def main():
+            async with raftfs.Node(config) as node:
+                sys.setswitchinterval(1000)  # no thread may ask for the GIL during the fork
+                await asyncio.sleep(0.1)
+                if ctypes.PyDLL(None).fork() == 0:
+                    print(node.status().role)
+                input()
+        asyncio.run(main())
+    """
+    with application(config, source) as process:
+        expect(process, "stopped")
+        process.kill()
+        wait_until("the release of the lock and the ports", lambda: is_released(config))
+
+
+def test_timeout_of_a_signal_handler_ends_a_request_to_a_frozen_node(tmp_path: Path) -> None:
+    (config,) = configure(tmp_path)
+    source = """
+        import signal
+        def on_alarm(*_):
+            raise TimeoutError("alarm")
+        signal.signal(signal.SIGALRM, on_alarm)
+        with raftfs.Node(config) as node:
+            print("started")
+            input()
+            try:
+                signal.setitimer(signal.ITIMER_REAL, 0.2)
+                while True:
+                    node.status()
+            except TimeoutError as error:
+                print(error)
+    """
+    with application(config, source) as process:
+        expect(process, "started")
+        (child,) = child_pids(process.pid)
+        os.kill(child, signal.SIGSTOP)
+        print(file=process.stdin, flush=True)
+        expect(process, "alarm")
+
+
 def test_fork_keeps_the_sockets_of_the_application_but_not_those_of_a_node_on_its_loop(tmp_path: Path) -> None:
     (config,) = configure(tmp_path)
     source = """

@@ -58,8 +58,25 @@ def serving(launcher: Launcher, command: str, stop: signal.Signals) -> Iterator[
 @pytest.mark.parametrize("name", WEB_SERVERS)
 def test_web_server(launcher: Launcher, name: str) -> None:
     stop = signal.SIGINT if name == "uvicorn" else signal.SIGTERM  # a graceful shutdown with a normal exit
+    with serving(launcher, WEB_SERVERS[name], stop) as server:
+        request_workload(launcher, server)
+
+
+def test_uwsgi(launcher: Launcher) -> None:
+    options = (
+        "--master --processes 2 --enable-threads --need-app --http-socket http --logto uwsgi.log --master-fifo fifo"
+    )
+    log = launcher.directory / "uwsgi.log"
+    with serving(launcher, f"run_uwsgi {options} --module forking_web:wsgi", signal.SIGINT) as server:
+        request_workload(launcher, server)
+        (launcher.directory / "fifo").write_text("q")  # a graceful shutdown, in which the workers finalize Python
+        server.wait(WAIT_S_MAX)
+    assert not re.search("Traceback|Exception|Warning|Unclosed|NO MERCY", log.read_text()), log.read_text()
+
+
+def request_workload(launcher: Launcher, server: subprocess.Popen[bytes]) -> None:
     address = str(launcher.directory / "http")
-    with serving(launcher, WEB_SERVERS[name], stop) as server, closing(HTTPConnection("localhost")) as connection:
+    with closing(HTTPConnection("localhost")) as connection:
         connection.sock = socket.socket(socket.AF_UNIX)
         connection.sock.settimeout(WAIT_S_MAX)
         wait_until("the server", lambda: server.poll() is not None or connection.sock.connect_ex(address) == 0)
@@ -95,3 +112,40 @@ def test_pyinstaller_executable(launcher: Launcher) -> None:
     build += [f"--exclude-module={name}" for name in unused.split()]
     subprocess.run(build, cwd=launcher.directory, env=launcher.environment, check=True)
     assert launcher.run("dist/processes/processes", "spawn") == "done\n"
+
+
+def test_dask_worker(launcher: Launcher) -> None:
+    assert launcher.run(sys.executable, PROGRAMS / "dask_tasks.py") == "done\n"
+
+
+def test_eventlet_is_rejected_by_name(launcher: Launcher) -> None:
+    launcher.environment["PYTHONWARNINGS"] = "ignore"  # eventlet is deprecated
+    script = """
+        import eventlet
+        eventlet.monkey_patch()
+        import fsspec, raftfs
+        for call in raftfs.connect().revision, lambda: fsspec.filesystem("raftfs"):
+            try:
+                call()
+            except raftfs.errors.ConfigError as error:
+                print("eventlet" in str(error))
+    """
+    assert launcher.run_script(script) == "True\nTrue\n"
+
+
+def test_timeouts_and_leases_ignore_freezegun(launcher: Launcher) -> None:
+    script = """
+        import contextlib, datetime, freezegun, raftfs
+        freezegun.configure(extend_ignore_list=["raftfs"])
+        with freezegun.freeze_time("2020-01-01", real_asyncio=True) as clock, raftfs.connect() as fs:
+            fs.mkdir(PATH)
+            with fs.lease(PATH, ttl_s=120) as lease, fs.watch(PATH) as events:
+                assert events.poll(0.2) is None
+                with contextlib.suppress(raftfs.errors.LeaseHeld), fs.lease(PATH, timeout=0.2):
+                    print("acquired twice")
+                clock.tick(86400)
+                lease.check()
+                fs.write(PATH + "/a", b"a", lease=lease)
+            print(datetime.date.today())
+    """
+    assert launcher.run_script(script) == "2020-01-02\n"
