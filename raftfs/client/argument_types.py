@@ -56,7 +56,7 @@ def blame_argument(
         classes = _classes_of(parameters[name].annotation)
         if _is_acceptable(value, classes):
             continue
-        if str(error).startswith(f"{name} must"):
+        if str(error).startswith((f"{name} ", f"`{name}` ")):
             return
         expected = " or ".join(dict.fromkeys("None" if one is NoneType else one.__name__ for one in classes))
         raise TypeError(f"{wrong_type(name, expected, value)} ({error})") from error
