@@ -178,7 +178,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         self._revision = state["_revision"]
         self._created_at = state["_created_at"]
         if not self.asynchronous:
-            options = {name: value for name, value in self.storage_options.items() if name != "at"}
+            options = RedactedDict(self.storage_options)
+            options.pop("at", None)
             self._client_owner = type(self)(**options)
             self.client = self._client_owner.client
 
