@@ -26,12 +26,7 @@ from raftfs.errors import (
     Unavailable,
     UnknownOutcome,
 )
-from raftfs.models import (
-    Grant,
-    TokenEntry,
-    TokenList,
-    Whoami,
-)
+from raftfs.models import Grant, TokenEntry, TokenList, Whoami
 from raftfs.models.sign_in import (
     AuthorizationCode,
     Credential,

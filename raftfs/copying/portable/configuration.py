@@ -18,14 +18,7 @@ from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import CorruptData
 from raftfs.models.configuration import SECRET_SECTIONS as SECRET_SECTIONS
 from raftfs.models.configuration import SECTIONS as SECTIONS
-from raftfs.models.configuration import (
-    Configuration,
-    NamedRecord,
-    PathRecord,
-    PublicShareRecord,
-    RulesRecord,
-    Section,
-)
+from raftfs.models.configuration import Configuration, NamedRecord, PathRecord, PublicShareRecord, RulesRecord, Section
 
 PLAIN_SECTIONS: Final[tuple[Section, ...]] = tuple(one for one in SECTIONS if one not in SECRET_SECTIONS)
 ACCESS_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "access_policies", "tokens", "links", "public_shares")

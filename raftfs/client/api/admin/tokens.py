@@ -22,19 +22,8 @@ from raftfs.common.net.tokens import (
 from raftfs.common.protocol.headers import CHECKS_ACTIONS
 from raftfs.common.redaction import Secret
 from raftfs.compatibility.formats import Since
-from raftfs.errors import (
-    ConfigError,
-    InvalidRequest,
-    NotFound,
-    UpgradeUnfinished,
-)
-from raftfs.models import (
-    Grant,
-    S3Secret,
-    TokenEntry,
-    TokenList,
-    TokenRequest,
-)
+from raftfs.errors import ConfigError, InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.models import Grant, S3Secret, TokenEntry, TokenList, TokenRequest
 from raftfs.models.validation import build_model
 
 SIGN_IN_UPGRADE_ADVICE = "single sign-on requires a newer release of raftfs on all members and frontends"

@@ -30,12 +30,7 @@ from raftfs.common.net.frames import Connection
 from raftfs.common.protocol.multiplexing_protocol import CANCEL_METHOD, FramedEntry, FramedRequest, FramedResponse
 from raftfs.common.protocol.write_frames import WRITE_TARGET
 from raftfs.common.redaction import reveal
-from raftfs.limits import (
-    FRAMED_BODY_BYTES_MAX,
-    FRAMED_BODY_BYTES_MIN,
-    FRAMED_REQUEST_BYTES_MAX,
-    FRAMED_REQUESTS_MAX,
-)
+from raftfs.limits import FRAMED_BODY_BYTES_MAX, FRAMED_BODY_BYTES_MIN, FRAMED_REQUEST_BYTES_MAX, FRAMED_REQUESTS_MAX
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 
 from raftfs.fault_injection.overrides import overridden
 from raftfs.server.service.garbage_collection import expendable_history
-from raftfs.server.state.history import protection
+from raftfs.server.state.queries import protection
 from raftfs.server.state.queries.protection import NEVER, RESPECTED, Deletion, Protection
 
 

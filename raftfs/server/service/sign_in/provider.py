@@ -27,14 +27,7 @@ from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver, read_body
 from raftfs.common.redaction import Redacted, RedactedDict, Secret, redact
 from raftfs.common.thread_pool import to_thread
-from raftfs.errors import (
-    AuthorizationPending,
-    ConfigError,
-    InvalidJwt,
-    ProviderUnavailable,
-    SignInFailed,
-    TooLarge,
-)
+from raftfs.errors import AuthorizationPending, ConfigError, InvalidJwt, ProviderUnavailable, SignInFailed, TooLarge
 from raftfs.models.sign_in import AuthorizationCode, DeviceAuthorization
 from raftfs.server.service.sign_in.claims import Claims, fill_in
 from raftfs.server.service.sign_in.provider_files import KeySet, ProviderFiles, read_provider_files
