@@ -12,11 +12,12 @@ from raftfs.server.state.access.access_policies import find_access_policy
 from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.access.tokens import find_token, is_token_valid, load_expiry_ms
 from raftfs.server.state.chunks.uploads import find_upload, load_last_upload_chunks, load_upload, load_upload_chunks
-from raftfs.server.state.commands import Person
+from raftfs.server.state.commands import Person, ReadHold
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.history.holding import find_entry_of_hold
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
@@ -29,7 +30,8 @@ from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 from raftfs.server.state.tables.steady_time import is_anything_locked
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
-from raftfs.server.state.version_tables.read_holds import load_read_holds
+from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
+from raftfs.server.state.version_tables.read_holds import load_read_holds, supports_holds_of_paths
 from tests.system.simulation.work_bounds.large_state import CHUNK_BYTES, digest, lease
 from tests.system.simulation.work_bounds.metered_store import MeteredStore
 
@@ -82,6 +84,8 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (Reader.require_revision_on_timeline, revision, None),
         (load_stored_result, "00000001"),
         (load_quota, "/wide"),
+        (load_pruned_histories, "/"),
+        (find_entry_of_hold, ReadHold("/bucket/hot", revision)),
         (Reader.kept_usage, "/bucket"),
         (find_history_policy, "/bucket/hot"),
         (list_history_policies_in, "/bucket"),
@@ -103,7 +107,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         Reader.has_quotas, is_anything_locked, Reader.is_visible_revision_pinned, Reader.lag_reports,
         Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, load_read_holds,
         Reader.replicated_objects, Reader.revision, Reader.settings, load_snapshots, Reader.standby_marker,
-        load_backup_reports, has_unreferenced_contents, is_storage_declared_encrypted,
+        load_backup_reports, has_unreferenced_contents, is_storage_declared_encrypted, supports_holds_of_paths,
     )  # fmt: skip
     return [
         *((query,) for query in without_arguments),
