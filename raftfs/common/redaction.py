@@ -1,4 +1,4 @@
-"""Keeps secrets out of error reports. Sentry, Django's debug page and ``pytest --showlocals`` record the ``repr`` of
+"""Keeps secrets out of error reports. Sentry, Django's debug page and pytest record the ``repr`` of
 each local variable of a traceback.
 
 Wrap a secret where it enters or is derived, and rebind the argument that brought it. Results of the public API are
@@ -49,6 +49,10 @@ class RedactedDict(Redacted, dict[str, Any]):
     __slots__ = ()
 
 
+class RedactedList(Redacted, list[T]):
+    __slots__ = ()
+
+
 class RedactedFields:
     """A mixin for a msgspec struct, whose ``repr`` omits the fields with "secret" or "password" in their names."""
 
@@ -92,5 +96,9 @@ def secret_positions(method: Callable[..., object]) -> list[int]:
 def redact_arguments(positions: list[int], arguments: T, keywords: dict[str, Any]) -> T:
     """Redact a wrapper's ``**keywords`` in place, and return the replacement of its ``*arguments``."""
     redact_keywords(keywords)
-    given = enumerate(cast("tuple[object, ...]", arguments))
-    return cast(T, tuple(redact(value) if index in positions else value for index, value in given))
+    values = RedactedList(cast("tuple[object, ...]", arguments))
+    del arguments
+    for index in positions:
+        if index < len(values):
+            values[index] = redact(values[index])
+    return cast(T, tuple(values))

@@ -13,9 +13,11 @@ import json
 import os
 import pickle
 import socket
+import socketserver
 import sys
+import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import fsspec
@@ -80,6 +82,10 @@ def construct_clients(url: str, token: str) -> None:
         raftfs.connect(url, jwt=PASSWORD)
     with reported():
         migration.S3Source("nowhere", access_key="key", secret=PASSWORD, session_token=PASSWORD)
+    for damage in (b"x", b"\xff", b"\0"):
+        Path("token").write_bytes(token.encode() + damage)
+        with reported():
+            raftfs.connect(url, token="@token")
     os.environ["RAFTFS_TOKEN"] = token
     with reported():
         raftfs.connect(url, deadline_s=-1)
@@ -109,6 +115,30 @@ def use_files(fs: raftfs.Client, url: str, token: str) -> None:
                 down.read("/a")
             with reported():
                 down.shares.create("/a", password=PASSWORD)
+
+
+def use_broken_server(token: str) -> None:
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with suppress(OSError):
+                self.request.recv(65536)
+                self.request.sendall(response)
+                while stalls and self.request.recv(65536):
+                    pass
+
+    body = f'{{"secret": "{PASSWORD}'
+    head = "HTTP/1.1 {} X\r\nContent-Length: {}\r\n\r\n"
+    truncated = head.format(200, 1000) + body
+    invalid = head.format(200, len(body)) + body
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_address[1]}"
+        for text in ("", "nonsense\r\n\r\n", truncated, invalid):
+            response = text.encode()
+            stalls = text is truncated
+            with raftfs.connect(url, token=token, deadline_s=0.3) as fs, reported():
+                fs.admin.tokens.rotate("key", PASSWORD)
+        server.shutdown()
 
 
 def manage_credentials(fs: raftfs.Client) -> None:
@@ -179,6 +209,7 @@ def main(directory: str, dav_url: str) -> None:
     cluster = raftfs.LocalCluster.open(directory)
     token = cluster.token.read_text(encoding="utf-8").strip()
     construct_clients(cluster.url, token)
+    use_broken_server(token)
     with cluster.client(token=token) as fs:
         use_files(fs, cluster.url, token)
         manage_credentials(fs)

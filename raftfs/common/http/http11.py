@@ -41,6 +41,11 @@ class RequestHead(NamedTuple):
     body_end: int | None  # None unless the headers state the length unambiguously
     is_simple: bool  # no header requests special handling, such as an upgrade
 
+    def __repr__(self) -> str:
+        return f"<RequestHead {self.method}>"  # the target may be a share link
+
+    __sentry_repr__ = __repr__
+
 
 def parse_request_head(data: bytes) -> RequestHead | None:
     """Parse the request head at the start of ``data``. Return None if it is incomplete, long or unusual."""

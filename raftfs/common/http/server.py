@@ -34,6 +34,7 @@ from raftfs.common.net.listener import BacklogDrainer, TlsListener, bind_sockets
 from raftfs.common.net.resolver import RESOLVER, resolve_listen_address_blocking
 from raftfs.common.net.shared_listener import SharedListener
 from raftfs.common.net.tls import Contexts
+from raftfs.common.tracebacks import drop_variables_from_logs
 from raftfs.common.workers import Budget, Gauge, Worker, current_worker, per_worker
 from raftfs.errors import TlsRequired
 from raftfs.limits import (
@@ -96,6 +97,7 @@ class HttpServer:
         return f"<HttpServer {self.url!r}, {len(self.connections)} connections>"
 
     async def __aenter__(self) -> Self:
+        drop_variables_from_logs()
         check_library_versions()
         warn_if_aiohttp_unsupported()
         self._clock = asyncio.get_running_loop().time

@@ -103,7 +103,7 @@ def read_or_create_token(path: Path) -> str:
     from raftfs.common.disk.private_files import create_durably  # imported late, to keep the start of clients fast
 
     with suppress(FileExistsError):
-        create_durably(path, f"{make_token()}\n".encode())
+        create_durably(path, redact(f"{make_token()}\n".encode()))
     return _read_token_file(path)
 
 

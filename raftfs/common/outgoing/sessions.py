@@ -17,6 +17,7 @@ from raftfs import limits
 from raftfs.common.net.file_parts import Descriptor, socket_of
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.net.tls import refused_by_server
+from raftfs.common.redaction import RedactedList
 
 if TYPE_CHECKING:
     from aiohttp.connector import Connection
@@ -142,12 +143,14 @@ async def read_next_body_bytes(response: NodeResponse) -> bytes:
 
 async def read_body(response: NodeResponse, bytes_max: int, too_long: type[RaftfsError]) -> bytes:
     """Return a response's body. Raises ATTEMPT_ERRORS, or ``too_long`` if the body exceeds ``bytes_max``."""
-    pieces, size = [], 0
+    pieces: list[bytes] = RedactedList()  # the response may contain a secret
+    size = 0
     while piece := await read_next_body_bytes(response):
         size += len(piece)
+        pieces.append(piece)
+        del piece
         if size > bytes_max:
             raise too_long(f"the response from {response.host} is larger than {bytes_max} bytes")
-        pieces.append(piece)
     return b"".join(pieces)
 
 

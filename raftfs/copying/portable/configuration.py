@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from pydantic import ValidationError
 
 from raftfs.common import paths
-from raftfs.common.redaction import RedactedDict
+from raftfs.common.redaction import RedactedDict, RedactedList
 from raftfs.copying.portable.omissions import Omissions
 from raftfs.errors import CorruptData
 from raftfs.models.configuration import SECRET_SECTIONS as SECRET_SECTIONS
@@ -80,7 +80,8 @@ def parse_configuration(fields: Mapping[str, Any], omissions: Omissions) -> Conf
     fields = RedactedDict(fields)
     parsed: dict[str, Any] = {}
     incomplete = []
-    for name, value in fields.items():
+    for name in fields:
+        value = _redact_records(fields[name])
         if name not in Configuration.model_fields:
             omissions.add("configuration section", f"it is unknown: {_UNKNOWN_ADVICE}", name)
         elif name == "incomplete" and isinstance(value, list):
@@ -95,6 +96,14 @@ def parse_configuration(fields: Mapping[str, Any], omissions: Omissions) -> Conf
             except ValidationError as error:
                 omissions.add("configuration section", _describe_error(error), name)
     return Configuration(**parsed, incomplete=list(dict.fromkeys(incomplete)))
+
+
+def _redact_records(value: Any) -> Any:
+    if isinstance(value, list):
+        value = RedactedList(map(_redact_records, value))
+    elif isinstance(value, dict):
+        value = RedactedDict(value)
+    return value
 
 
 def _parse_record(section: str, fields: object, omissions: Omissions) -> list[Any]:

@@ -91,8 +91,9 @@ class ConfigurationPoller:
     def _join_pages(self, pages: list[ConfigurationPage], omissions: Omissions) -> Configuration:
         fields = RedactedDict()
         for page in pages:
-            for name, value in page.joined_configuration().items():
-                fields[name] = fields[name] + value if name in fields else value
+            added = RedactedDict(page.joined_configuration())
+            for name in added:
+                fields[name] = fields[name] + added[name] if name in fields else added[name]
             for setting in page.malformed:
                 omissions.add("bucket setting", "its value is malformed: set it again", setting)
         for section, count in pages[0].withheld.items():

@@ -41,7 +41,7 @@ UNREDACTED = {
     "common.net.frames": "batch data parts",
     "common.outgoing.buffered_response": "body",
     "common.outgoing.multiplexing": "request",
-    "common.outgoing.sessions": "piece pieces response",
+    "common.outgoing.sessions": "response",
     "server.chunks.reader": "data",
     "server.service.proposals": "data",
     "server.state.commands": "data fields",
@@ -59,18 +59,13 @@ UNREDACTED = {
     "client.http.credentials": "token",
     "common.net.tokens": "token",
     "common.protocol.multiplexing_protocol": "lines",
-    "common.redaction": "arguments value",
-    "copying.portable.configuration": "fields one value",
-    "copying.portable.configuration_reader": "value",
-    "server.api.access.authentication": "cookie header token",
-    "server.api.access.users": "text",
-    "server.api.cluster.configuration": "records",
-    "server.api.cluster.configuration_records": "fields",
+    "common.redaction": "value",
+    "server.api.access.authentication": "header",
     "server.api.protocol.entry_fields": "value",
     "server.frontend.fast_path": "forwarded value",
     "server.state.access.tokens": "row",
 }
-"""The variables that may show a secret, by module."""
+"""The variables that may show a secret while their function runs, by module. Servers drop them from tracebacks."""
 
 
 def is_expected(line: str) -> bool:

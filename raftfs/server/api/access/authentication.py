@@ -249,8 +249,8 @@ def _auth_from_download_cookie(request: Request) -> str | None:
     # SameSite admits other ports and sibling host names.
     if request.headers.get("Sec-Fetch-Site") in ("same-site", "cross-site"):
         return None
-    for cookie in request.headers.get("Cookie", "").split(";"):
-        name, _, token = cookie.strip().partition("=")
+    for cookie in map(Secret, request.headers.get("Cookie", "").split(";")):
+        name, _, token = map(Secret, cookie.strip().partition("="))
         if name == header_names.DOWNLOAD_COOKIE:
             return Secret(f"Bearer {token}")
     return None

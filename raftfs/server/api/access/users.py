@@ -10,6 +10,7 @@ from raftfs import limits
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import digest_of, s3_token
 from raftfs.common.paths import ROOT
+from raftfs.common.redaction import redact
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.models import users as models
 from raftfs.models.iam_policy import CANNED_POLICIES, policy_warnings
@@ -266,9 +267,10 @@ def _is_visible(token: Token, now_ms: int) -> bool:
 
 
 def _chosen_secret(name: str, text: str) -> ChosenSecret:
+    text = redact(text)
     digest = digest_of(s3_token(text, name))
     assert digest is not None
-    return ChosenSecret(text, digest)
+    return ChosenSecret(str(text), digest)
 
 
 def _built_in_among(names: Iterable[str]) -> list[AccessPolicy]:

@@ -182,13 +182,13 @@ def _add_records(
     count = 0
     size = 0
     for section, after in starts.items():
-        records = page.configuration[section] = []
+        page.configuration[section] = []
         for key, found in _EXPORTS[section](db, after, now_ms):
             scanned += 1
             if found is not None and not _is_backup_hold(found, now_ms):
-                records.append(_record_fields(found, page))
+                page.configuration[section].append(_record_fields(found, page))
                 count += 1
-                size += len(str(records[-1]))
+                size += len(str(page.configuration[section][-1]))
             is_full = count >= limits.CONFIGURATION_PAGE_RECORDS_MAX or size >= limits.PAGE_BYTES_MAX
             if is_full or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
                 page.next = f"{section}:{key}"

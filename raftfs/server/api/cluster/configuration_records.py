@@ -8,6 +8,7 @@ import msgspec
 
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, PublicAccessBlock
+from raftfs.common.redaction import RedactedDict
 from raftfs.errors import InvalidRequest
 from raftfs.models import Grant
 from raftfs.models import configuration as models
@@ -119,6 +120,7 @@ def _token_fields(found: commands.ImportToken) -> Fields:
         "details": None if found.details is None else msgspec.structs.asdict(found.details),
         "restriction": None if found.restriction is None else [*map(msgspec.structs.asdict, found.restriction)],
     }
+    fields = RedactedDict(fields)
     person = None if found.person is None else msgspec.structs.asdict(found.person)
     if found.bindings is None:
         return fields | {"creator": person}
