@@ -28,6 +28,11 @@ def wrong_type(name: str, expected: str, value: object) -> TypeError:
     return TypeError(f"{name} must be {expected}, not {type(value).__name__}")
 
 
+def check_type(name: str, value: object, expected: type) -> None:
+    if not isinstance(value, expected):
+        raise wrong_type(name, expected.__name__, value)
+
+
 def check_local_path(name: str, value: object) -> None:
     """Raise TypeError unless ``value``, the argument ``name``, is a path."""
     if not isinstance(value, str | os.PathLike):

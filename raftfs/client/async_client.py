@@ -14,7 +14,7 @@ from raftfs.client.api.transfer import OnError, TreeSummary
 from raftfs.client.api.transfers import tree_upload
 from raftfs.client.api.transfers.file_transfers import FileTransferMixin
 from raftfs.client.api.transfers.tree_download import LocalTarget, download_tree
-from raftfs.client.argument_types import BinaryReader, BinaryWriter, check_local_path, wrong_type
+from raftfs.client.argument_types import BinaryReader, BinaryWriter, blame_argument, check_local_path, wrong_type
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.earlier_names import EarlierAsyncNames
 from raftfs.client.http import encoding
@@ -113,7 +113,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         The other arguments and errors are the same as for ``write``. Also raises OSError if the local file cannot be
         read, and InvalidRequest if it is modified during the upload.
         """
-        name = paths.normalize_target(remote)
+        name = paths.normalize_target(remote, argument="remote")
         expected_size = None
         if isinstance(local, (str, PathLike)):
             body = await to_thread(_open_upload_source, local, name)
@@ -121,7 +121,11 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
             file = cast("IO[bytes]", local)
             if progress:
                 expected_size = await run_callers_code(measure_rest, file)
-            body = await open_body(file)
+            try:
+                body = await open_body(file)
+            except TypeError as error:
+                blame_argument(error, AsyncClient._put, [local], {})
+                raise
         with progress_reporter(progress, name) as report:
             tally = Tally(report, expected_size if body.size is None else body.size, 1)
             return await self._upload_file(
@@ -158,7 +162,8 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         ``progress`` is the same as for ``put``. Raises the same errors as ``read``, OSError for the local file, and
         Conflict or Pruned if the version becomes unavailable during the download.
         """
-        name, revision = paths.normalize(remote), await self._resolve_revision(revision, at, timeout)
+        name = paths.normalize(remote, argument="remote")
+        revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query_params(consistency, max_staleness, revision)
         target: Path | IO[bytes]
         if isinstance(local, (str, PathLike)):
@@ -202,7 +207,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
         check_local_path("local", local)
-        top = paths.normalize_target(remote)
+        top = paths.normalize_target(remote, argument="remote")
         tree = await tree_upload.scan_for_upload(self, Path(local), top)
         with deferring_local_errors(on_error) as report_error:
             for path, error in tree.rejected:
@@ -241,7 +246,7 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         """
         check_local_path("local", local)
         local = remote_spellings.require_local_destination(local)
-        target = LocalTarget(local, paths.normalize(remote), Omissions(on_error))
+        target = LocalTarget(local, paths.normalize(remote, argument="remote"), Omissions(on_error))
         revision = await self._resolve_revision(revision, at)
         with self._new_holds() as holds:
             return await download_tree(self, target, progress, concurrency, consistency, revision, holds)

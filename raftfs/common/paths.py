@@ -18,6 +18,7 @@ from raftfs.limits import COMPONENT_BYTES_MAX, PATH_BYTES_MAX
 StorePath: TypeAlias = str | PurePosixPath
 """A path in the store, as callers may pass it."""
 
+_ANY_ARGUMENT: Final = "a raftfs path"  # how a TypeError refers to a path, unless the caller names its argument
 ROOT = "/"
 _SIMPLE_PATH: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
@@ -28,7 +29,11 @@ def is_simple(path: str, bytes_max: int = COMPONENT_BYTES_MAX) -> bool:
 
 
 def normalize(
-    path: StorePath, *, path_bytes_max: int = PATH_BYTES_MAX, component_bytes_max: int = COMPONENT_BYTES_MAX
+    path: StorePath,
+    *,
+    path_bytes_max: int = PATH_BYTES_MAX,
+    component_bytes_max: int = COMPONENT_BYTES_MAX,
+    argument: str = _ANY_ARGUMENT,
 ) -> str:
     """Return the normalized form of a path: add a missing leading slash, and remove one trailing slash.
 
@@ -42,7 +47,7 @@ def normalize(
     except UnicodeEncodeError as error:
         raise InvalidPath(f"path {path!r} is not valid UTF-8: {error.reason}") from None
     except AttributeError:
-        raise TypeError(f"a raftfs path must be a str or a PurePosixPath, not {type(path).__name__}") from None
+        raise TypeError(f"{argument} must be a str or a PurePosixPath, not {type(path).__name__}") from None
     if size > path_bytes_max:
         raise InvalidPath(f"path is {size} bytes long, at most {path_bytes_max} are allowed")
     if path in ("", ROOT):
@@ -57,13 +62,13 @@ def normalize(
     return normal
 
 
-def normalize_target(path: StorePath) -> str:
+def normalize_target(path: StorePath, *, argument: str = _ANY_ARGUMENT) -> str:
     """Like ``normalize``, for a path that a client is about to create or write.
 
     On Windows, a backslash or a drive letter comes from a local path or from ``os.path.join``, and the name could not
     be downloaded again. Raise InvalidPath for those.
     """
-    normal = normalize(path)
+    normal = normalize(path, argument=argument)
     if sys.platform == "win32" and re.search(r"\\|^/[A-Za-z]:|/[A-Za-z]:(/|$)", normal):
         raise InvalidPath(
             f"{path} has a backslash or a drive letter, but a path in the store is written as /DIR/FILE",

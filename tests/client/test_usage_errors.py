@@ -16,17 +16,17 @@ from raftfs import AsyncClient, Client, errors
 INVALID_CALLS = [
     (
         "write('AT/f', 'text')",
-        "file contents must be bytes, not str; use write_text, or convert the text with text.encode()",
+        "data must be bytes, not str; use write_text, or convert the text with text.encode()",
     ),
     (
         "append('AT/f', 'text')",
-        "file contents must be bytes, not str; use write_text, or convert the text with text.encode()",
+        "data must be bytes, not str; use write_text, or convert the text with text.encode()",
     ),
-    ("write('AT/f', 5)", "file contents must be bytes, not int"),
-    ("write('AT/f', None)", "file contents must be bytes, not NoneType"),
+    ("write('AT/f', 5)", "data must be bytes, not int"),
+    ("write('AT/f', None)", "data must be bytes, not NoneType"),
     ("write('AT/f', ['text'])", "file contents must be bytes, but the iterable yielded str"),
-    ("write('AT/f', Path('/local'))", "file contents must be bytes, not PosixPath; use put to upload a local file"),
-    ("write('AT/f', io.StringIO('text'))", "file contents must be bytes, not StringIO; open the file with 'rb'"),
+    ("write('AT/f', Path('/local'))", "data must be bytes, not PosixPath; use put to upload a local file"),
+    ("write('AT/f', io.StringIO('text'))", "data must be bytes, not StringIO; open the file with 'rb'"),
     ("write(b'data', 'AT/f')", "a raftfs path must be a str or a PurePosixPath, not bytes"),
     ("write_text('AT/f', b'data')", "text must be a str, not bytes; use write for bytes"),
     ("read(None)", "a raftfs path must be a str or a PurePosixPath, not NoneType"),
@@ -110,7 +110,7 @@ async def test_usage_error_suggests_a_fix(fs: AsyncClient, tree: str, call: str,
     ("change", "says"),
     [
         ("write('AT/no/f', b'')", "do[0]: there is no directory AT/no; pass parents=True to create it"),
-        ("append('AT/f', 'text')", "file contents must be bytes, not str; convert the text with text.encode()"),
+        ("append('AT/f', 'text')", "data must be bytes, not str; convert the text with text.encode()"),
         ("set_metadata('AT/f', {'n': 5})", "metadata keys and values must be strings, not {'n': 5}; convert it to str"),
     ],
 )

@@ -12,6 +12,7 @@ from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.legacy import send_compositions
 from raftfs.client.api.staging import ContentStager
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
 from raftfs.client.http.encoding import Ack
@@ -137,6 +138,8 @@ class ComposeMixin(BaseClientMixin):
         """
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
+        if not isinstance(parts, Iterable) and not hasattr(parts, "__getitem__"):
+            raise wrong_type("parts", "a list", parts)
         target = paths.normalize_target(path)
         async with ContentStager(self._transport, timeout_s=timeout) as stager:
             file_parts = await _inline_or_upload_parts(list(parts), target, stager)

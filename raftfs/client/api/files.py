@@ -30,7 +30,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.update_queue import Turn, UpdateQueues, inside_change
 from raftfs.client.api.writing import send_body, send_stream
-from raftfs.client.argument_types import wrong_type
+from raftfs.client.argument_types import check_type, wrong_type
 from raftfs.client.callbacks import call_for_result
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, Source, StreamBody, open_body
@@ -59,6 +59,7 @@ from raftfs.compatibility.earlier_signatures import extended_method
 from raftfs.errors import (
     AlreadyExists,
     DeadlineExceeded,
+    InvalidRequest,
     IsADirectory,
     LeaseLost,
     NotADirectory,
@@ -411,7 +412,7 @@ class FileOperationsMixin(ListingMixin):
         headers = {"Raftfs-Append": "true"} | encoding.content_headers(content_type, None)
         headers |= encoding.condition_headers(if_match, lease=lease)
         if offset is not None:
-            headers["Raftfs-Offset"] = str(offset)
+            headers["Raftfs-Offset"] = encoding.format_integer("offset", offset)
         return await self._send_write_request("PATCH", path, data, headers, parents, ack, checksum, timeout)
 
     async def mkdir(
@@ -531,8 +532,9 @@ class FileOperationsMixin(ListingMixin):
         self, route: str, source: StorePath, target: StorePath, options: dict[str, Any], lease: HeldLease | None,
         timeout: float | None,
     ) -> Entry:  # fmt: skip
-        target = paths.normalize_target(target)
-        move = build_model(CopyRequest, source=paths.normalize(source), target=target, **options)
+        target = paths.normalize_target(target, argument="target")
+        source = paths.normalize(source, argument="source")
+        move = build_model(CopyRequest, source=source, target=target, **options)
         headers = encoding.condition_headers(None, lease=lease)
         with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT
@@ -559,6 +561,8 @@ class FileOperationsMixin(ListingMixin):
         if metadata:
             patch["metadata"] = encoding.check_metadata(metadata, allow_none=True)
         if content_type is not None:
+            if not isinstance(content_type, str):
+                raise InvalidRequest(f"content_type must be a str, not {content_type!r}", outcome="not_applied")
             patch["content_type"] = content_type
         headers = encoding.condition_headers(if_match, lease=lease)
         return await self._fetch_json(
@@ -632,6 +636,9 @@ class FileOperationsMixin(ListingMixin):
         selected = select_options(kind, options)
         encoding = encoding or "utf-8"
         errors = errors or "strict"
+        if "b" not in mode:
+            check_type("encoding", encoding, str)
+            check_type("errors", errors, str)
 
         async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":

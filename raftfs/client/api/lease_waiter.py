@@ -11,6 +11,7 @@ from typing import Final, Self
 
 from raftfs import limits
 from raftfs.client.api import legacy
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.http.cancellation import clean_up
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import Request
@@ -35,7 +36,10 @@ class LeaseWaiter:
         self._transport = transport
         self._name = name
         self._timeout_s = math.inf if timeout_s is None else timeout_s
-        self._deadline_s = time.monotonic() + self._timeout_s
+        try:
+            self._deadline_s = time.monotonic() + self._timeout_s
+        except TypeError:
+            raise wrong_type("timeout", "a number of seconds", timeout_s) from None
         self._has_reported_outage = False
         self._target = f"/v1/waiters{quote_path(name)}"
         self._query = {"waiter": make_key()}

@@ -179,7 +179,7 @@ class Leases(Namespace[C]):
 
 def _build_request(name: str, holder: str | None, ttl_s: float) -> LeaseRequest:
     holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
-    return build_model(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
+    return build_model(LeaseRequest, name=paths.normalize(name, argument="name"), holder=holder, ttl_s=ttl_s)
 
 
 class AsyncLease(HeldLease):
@@ -196,7 +196,7 @@ class AsyncLease(HeldLease):
         waits_in_outage: bool = True,
     ) -> None:
         self._shared_expiry = memoryview(mmap.mmap(-1, 8)).cast("d")  # forked processes see renewals and the release
-        super().__init__(paths.normalize(name))
+        super().__init__(paths.normalize(name, argument="name"))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
         self._waits_in_outage = waits_in_outage  # False for servers and mounts, which must report the outage
         self._latency_s = 0.0  # of the last confirmed request; a slow cluster gets fewer repeated ones

@@ -63,6 +63,8 @@ class ListingMixin(BaseClientMixin):
             return revision
         if revision is not None:
             raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
+        if not isinstance(at, Moment):
+            raise InvalidRequest(f"at must be a datetime or a str, not {type(at).__name__}", outcome="not_applied")
         # By its earlier name, because ``History`` depends on this class.
         return StoreRevision(await self.revision_at(at, timeout=timeout))  # type: ignore[attr-defined]
 
@@ -237,6 +239,8 @@ class ListingMixin(BaseClientMixin):
         The arguments are the same as for ``list_page``; ``timeout`` applies to each page. Raises NotFound,
         NotADirectory, InvalidRequest.
         """
+        if page_size:
+            encoding.format_integer("page_size", page_size)  # a server would call it "limit"
         async for page in iter_pages(
             self, path, limit=page_size, recursive=recursive, glob=glob, consistency=consistency,
             max_staleness=max_staleness, revision=await self._resolve_revision(revision, at, timeout), timeout=timeout,

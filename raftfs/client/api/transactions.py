@@ -194,7 +194,7 @@ class Transaction:
         if isinstance(data, SeekableBody):
             return data
         if isinstance(data, str):
-            raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
+            raise TypeError("data must be bytes, not str; convert the text with text.encode()")
         blocks = iter_blocks(data)
         start = data.tell() if can_rewind(data) else None
         if self._spool is None:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from raftfs import limits
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.callbacks import wait_for_callbacks
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
@@ -276,6 +277,8 @@ async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[byte
 
 async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
     """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
+    if not hasattr(concurrency, "__float__"):
+        raise wrong_type("concurrency", "int", concurrency)
     if not 1 <= concurrency <= limits.CLIENT_TRANSFERS_AT_ONCE_MAX:
         raise InvalidRequest(f"concurrency must be from 1 to {limits.CLIENT_TRANSFERS_AT_ONCE_MAX}, not {concurrency}")
     shared: Iterator[T] = iter(items)

@@ -9,6 +9,7 @@ import os
 from typing import Any
 
 from raftfs.client.api.file_objects.open_files import parse_mode
+from raftfs.client.argument_types import check_type, wrong_type
 
 
 class FileMode:
@@ -22,11 +23,15 @@ class FileMode:
         errors: str | None = None,
         newline: str | None = None,
     ) -> None:
+        check_type("mode", name, str)
         self.name = name
         self.is_read_write = "+" in name and ("w" in name or "x" in name)
         self.kind = parse_mode(name.replace("+", "", 1) if self.is_read_write else name)
         self.is_binary = "b" in name
-        self.buffering = operator.index(buffering)
+        try:
+            self.buffering = operator.index(buffering)
+        except TypeError:
+            raise wrong_type("buffering", "int", buffering) from None
         self.text_options: dict[str, Any] = {}  # for io.TextIOWrapper
         if self.is_binary:
             # A program's wrapper of ``open`` may pass on the defaults in any mode.

@@ -65,10 +65,21 @@ def read_query_params(
     if max_staleness is not None:
         if consistency != "bounded":
             raise InvalidRequest("max_staleness requires consistency='bounded'")
-        query["max_staleness"] = f"{max_staleness:g}"
+        try:
+            query["max_staleness"] = f"{max_staleness:g}"
+        except (TypeError, ValueError):
+            raise TypeError(f"max_staleness must be a number, not {type(max_staleness).__name__}") from None
     if revision is not None:
-        query["revision"] = str(revision)
+        query["revision"] = format_integer("revision", revision)
     return query
+
+
+def format_integer(name: str, value: object) -> str:
+    """Format the argument ``name``. The server checks the range, but its errors cannot name the argument."""
+    text = str(value)
+    if not isinstance(value, int) and not text.strip().isdecimal():
+        raise InvalidRequest(f"{name} must be an integer, not {value!r}", outcome="not_applied")
+    return text
 
 
 def flag_query_params(**values: bool) -> dict[str, str]:
@@ -85,6 +96,8 @@ def object_lock_query_params(lock: ObjectLockRequest | None) -> dict[str, str]:
     """Return the query of a PUT that locks the new version. An older node would ignore headers, but rejects these."""
     if lock is None:
         return {}
+    if not hasattr(lock, "mode"):
+        raise TypeError(f"object_lock must be an ObjectLockRequest, not {type(lock).__name__}")
     retention = {"retention_mode": lock.mode, "retain_until_ms": str(lock.retain_until_ms)} if lock.mode else {}
     return retention | flag_query_params(legal_hold=lock.legal_hold)
 

@@ -21,7 +21,7 @@ def iter_blocks(source: object) -> Iterator[bytes]:
     """Return the data of a binary file or an iterable in blocks. Raises TypeError for other objects."""
     is_file = hasattr(source, "read")
     if isinstance(source, (str, io.TextIOBase)) or not (is_file or isinstance(source, Iterable)):
-        raise TypeError(f"file contents must be bytes, not {type(source).__name__}{_type_error_hint(source)}")
+        raise TypeError(f"data must be bytes, not {type(source).__name__}{_type_error_hint(source)}")
     if is_file:
         return _join_small_chunks(read_blocks(cast("IO[bytes]", source)))
     return _join_small_chunks(cast("Iterable[object]", source))

@@ -324,7 +324,7 @@ async def test_producer_errors_propagate_and_abort_the_upload(scripted: Scripted
     scripted.play(entry(201))
     with pytest.raises(ZeroDivisionError):
         await quick.write("/f", failing())
-    with pytest.raises(TypeError, match="file contents must be bytes"):
+    with pytest.raises(TypeError, match="must be bytes"):
         await quick.write("/f", not_bytes())
     assert not any(seen.is_complete for seen in scripted.seen)
 

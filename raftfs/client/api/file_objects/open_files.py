@@ -13,6 +13,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
 
+from raftfs.client.argument_types import check_type
 from raftfs.client.http.body import Body, Bytes
 from raftfs.client.http.uploading.buffered_upload import BufferedUpload
 from raftfs.models import Entry
@@ -164,6 +165,7 @@ class Opening(Generic[F]):
 
 def parse_mode(mode: str) -> ModeLetter:
     """Return the main letter of an ``open`` mode. Raise ValueError for unsupported modes such as ``r+``."""
+    check_type("mode", mode, str)
     kind = mode.replace("b" if "b" in mode else "t", "", 1)
     if kind not in ("r", "w", "x", "a"):
         raise ValueError(

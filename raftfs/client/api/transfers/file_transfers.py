@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import aclosing, nullcontext, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
@@ -15,6 +15,7 @@ from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError
+from raftfs.client.argument_types import wrong_type
 from raftfs.client.callbacks import run_callers_code
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Body, PathBody, open_local_body
@@ -56,6 +57,8 @@ class FileTransferMixin(StoreCalls):
         options |= {"content_type": content_type or encoding.guess_content_type(name), "timeout": timeout}
         body.on_progress = tally.progress_callback_for_file(name)
         try:
+            if metadata and (isinstance(metadata, str) or not isinstance(metadata, Iterable)):
+                raise wrong_type("metadata", "a dict", metadata)
             is_new = options.get("if_absent", False)
             options["metadata"] = await self._mode_metadata(name, body.mode, is_new, timeout) | dict(metadata or {})
             entry = None
