@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from raftfs.client.http import one_shot
 from raftfs.common import paths
 from raftfs.common.disk import remote_spellings
+from raftfs.common.redaction import RedactedList, redact
 from raftfs.errors import ConfigError, InvalidPath
 from raftfs_cli.process.startup import mark_cli_process
 from raftfs_cli.selection import StoreLocation, parse_location
@@ -63,6 +64,7 @@ def _flush_stdout(code: int) -> int:
 
 def run(arguments: list[str]) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
+    arguments = _redact_tokens(arguments)
     code = _try_fast_path(arguments)
     if code is None:
         from raftfs_cli import dispatch
@@ -71,6 +73,14 @@ def run(arguments: list[str]) -> int:
         with termination.cleanup_on_signal():
             code = dispatch.run(arguments)
     return code
+
+
+def _redact_tokens(arguments: list[str]) -> list[str]:
+    arguments = RedactedList(arguments)
+    for index in range(len(arguments)):
+        if arguments[index].startswith("--token=") or (index > 0 and arguments[index - 1] == "--token"):
+            arguments[index] = redact(arguments[index])
+    return list(arguments)
 
 
 def _try_fast_path(arguments: list[str]) -> int | None:

@@ -18,6 +18,7 @@ import typer
 from raftfs import limits
 from raftfs.client import environment
 from raftfs.client.connections import CREDENTIAL_FIELDS
+from raftfs.common.redaction import redact
 from raftfs_cli import selection
 from raftfs_cli.arguments import revisions
 from raftfs_cli.arguments.amounts import timeout_parser
@@ -50,6 +51,8 @@ def set_endpoints(endpoints: list[str]) -> None:
 
 def _record_option(context: typer.Context, option: typer.CallbackParam, value: Any) -> Any:
     """Record an option given on the command line. The last occurrence wins, before or after the command name."""
+    if option.name == "token":
+        value = redact(value)
     source = context.get_parameter_source(str(option.name))
     if source is not None and source.name == "COMMANDLINE":
         if option.name == "endpoint" and not "".join(value).replace(",", "").strip():  # it would select another cluster
@@ -195,6 +198,8 @@ def _add_options_to_command(
 
     @functools.wraps(command)
     def run(**given: Any) -> None:
+        if "token" in given:
+            given["token"] = redact(given["token"])
         command(**{name: value for name, value in given.items() if name not in added})
 
     run.__signature__ = inspect.Signature([*own.values(), *added.values()])  # type: ignore[attr-defined]

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, get_args
 
 from raftfs.common.disk import remote_spellings, windows_paths
+from raftfs.common.redaction import redact
 from raftfs_cli.arguments.amounts import parsing_option
 
 CONNECTIONS_ADVICE: Final = "`raftfs connection list` shows the names that can start a path in a store"
@@ -45,6 +46,8 @@ def with_checked_paths(command: Any) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(**given: Any) -> None:
+        if "token" in given:
+            given["token"] = redact(given["token"])
         command(**given)
 
     run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]

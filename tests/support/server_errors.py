@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import sys
 import threading
 from collections.abc import Collection
@@ -37,7 +38,7 @@ def install(directory: Path, functions: Collection[str]) -> None:
         "http://key@127.0.0.1/1",
         transport=FileTransport,
         default_integrations=False,
-        integrations=[LoggingIntegration()],
+        integrations=[LoggingIntegration(level=None, event_level=logging.ERROR)],
     )
     threading.settrace(on_call)
     sys.settrace(on_call)

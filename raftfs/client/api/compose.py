@@ -138,7 +138,7 @@ class ComposeMixin(BaseClientMixin):
         """
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
-        if not isinstance(parts, Iterable) and not hasattr(parts, "__getitem__"):
+        if not hasattr(parts, "__iter__") and not hasattr(parts, "__getitem__"):
             raise wrong_type("parts", "a list", parts)
         target = paths.normalize_target(path)
         async with ContentStager(self._transport, timeout_s=timeout) as stager:

@@ -75,11 +75,10 @@ def parse_model(model: type[Model], body: bytes, url: str) -> Model:
         return model.model_validate_json(body)
     except ValidationError as error:
         body = redact(body)
-        first = error.errors()[0]
-        where = ".".join(map(str, first["loc"])) or "body"
-        raise BadAnswer(
-            f"the response from {url} is not a valid {model.__name__} ({where}: {error_reason(first)})"
-        ) from None
+        where = ".".join(map(str, error.errors()[0]["loc"])) or "body"
+        reason = error_reason(error.errors()[0])
+    # Outside the handler, because pydantic's error contains the body, which may contain a secret.
+    raise BadAnswer(f"the response from {url} is not a valid {model.__name__} ({where}: {reason})")
 
 
 def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:

@@ -44,7 +44,8 @@ class RequestHead(NamedTuple):
     def __repr__(self) -> str:
         return f"<RequestHead {self.method}>"  # the target may be a share link
 
-    __sentry_repr__ = __repr__
+    def __sentry_repr__(self) -> str:
+        return repr(self)
 
 
 def parse_request_head(data: bytes) -> RequestHead | None:

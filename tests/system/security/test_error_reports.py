@@ -57,9 +57,11 @@ UNREDACTED = {
     # Conversions that do not wait.
     "client.blocking.loop_thread": "task",
     "client.http.credentials": "token",
+    "common.disk.text_files": "error",
     "common.net.tokens": "token",
     "common.protocol.multiplexing_protocol": "lines",
     "common.redaction": "value",
+    "models.validation": "detail",
     "server.api.access.authentication": "header",
     "server.api.protocol.entry_fields": "value",
     "server.frontend.fast_path": "forwarded value",
@@ -84,7 +86,7 @@ def run_workload(cluster: LocalCluster, directory: Path) -> list[dict]:
         (directory / "report").touch()
         workload = [sys.executable, "-m", "tests.support.secret_workload", cluster.dir, f"http://{address}"]
         events = subprocess.check_output(workload, cwd=directory).splitlines()
-    for words in (["cat", "/missing"], ["token", "create", "ci", "reader:/"]):
+    for words in (["cat", "/missing"], ["token", "create", "ci", "reader:/", "--token", token]):
         assert subprocess.call([*raftfs_command(), *words], env=environment) not in (0, 2)
     return [error for event in events for error in json.loads(event)]
 

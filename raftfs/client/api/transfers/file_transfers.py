@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import aclosing, nullcontext, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
@@ -57,7 +57,7 @@ class FileTransferMixin(StoreCalls):
         options |= {"content_type": content_type or encoding.guess_content_type(name), "timeout": timeout}
         body.on_progress = tally.progress_callback_for_file(name)
         try:
-            if metadata and (isinstance(metadata, str) or not isinstance(metadata, Iterable)):
+            if metadata and not hasattr(metadata, "__iter__"):
                 raise wrong_type("metadata", "a dict", metadata)
             is_new = options.get("if_absent", False)
             options["metadata"] = await self._mode_metadata(name, body.mode, is_new, timeout) | dict(metadata or {})
