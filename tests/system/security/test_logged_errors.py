@@ -31,6 +31,8 @@ FAULTS = [
     ("parse_request_head", "s3"),
     ("NodeFastPath.take", "read"),
     ("encode_response_head", "read"),
+    ("encode_response_head", "s3"),
+    ("MultiplexedHandler._start_request", "read"),
     ("Proposer._prepare_envelope", "chunked"),
     ("AiohttpHandler.data_received", "chunked"),
     ("find_route", "link"),
