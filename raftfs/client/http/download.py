@@ -44,6 +44,7 @@ _CONTENT_RANGE = re.compile(r"bytes (\d+)-(\d+)/(\d+)")
 _PARTIAL_CONTENT = frozenset({206})
 _OK_OR_PARTIAL = frozenset({200, 206})
 _SILENCE_FRACTION = 1 / 3  # of a call's timeout
+_UNHELD_BYTES_MAX = 1024 * 1024
 _HOLD_DELAY_S = 5.0  # longer than for other readers, because only an interrupted download needs its hold
 _MODE_HEADER = istr(f"Raftfs-Meta-{MODE}")
 
@@ -98,9 +99,12 @@ class Download:
     async def chunks(self) -> AsyncGenerator[bytes, None]:
         """Yield the data. Raises request errors, and Unavailable after too many attempts without progress."""
         failures = 0
-        holds = ReadHolds(self._transport, delay_s=_HOLD_DELAY_S)
+        holds = None
         try:
-            holds.add_url_path(self.pinned.target, self.pinned.revision)
+            # A short response is sent at once, and even an unused hold would slow it down.
+            if self._response is None or self.stop - self.start > _UNHELD_BYTES_MAX:
+                holds = ReadHolds(self._transport, delay_s=_HOLD_DELAY_S)
+                holds.add_url_path(self.pinned.target, self.pinned.revision)
             if self._needs_permit:
                 await self._acquire_connection_permit()
             while self._position < self.stop:
@@ -115,7 +119,8 @@ class Download:
                     raise BadAnswer(f"the response for {self.pinned.target} is longer than its headers declared")
                 yield piece
         finally:
-            holds.release()
+            if holds is not None:
+                holds.release()
             await self.aclose()
 
     async def zero_copy_parts(self) -> AsyncGenerator[bytes | SocketPart, None]:
