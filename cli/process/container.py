@@ -59,6 +59,8 @@ def _check_health() -> None:
 
     url = health_url(os.environ, has_node_config=os.path.lexists(NODE_CONFIG))
     context = ssl.create_default_context(cafile=os.environ.get("RAFTFS_CA")) if url.startswith("https") else None
+    if context is not None:  # as in ``tls.verifying_context``
+        context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         urlopen(url, timeout=4, context=context).close()
     except OSError as error:

@@ -88,6 +88,14 @@ def server_context(
     return context
 
 
+def verifying_context(ca: Path | str | None = None) -> ssl.SSLContext:
+    """Like ``ssl.create_default_context``, but accept the same certificates on every Python. From 3.13 on, the default
+    rejects a CA from a plain ``openssl req -x509``, and accepts an intermediate CA without its root."""
+    context = ssl.create_default_context(cafile=ca)
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
 def client_context(
     ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
     *, lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
@@ -95,7 +103,7 @@ def client_context(
     """Return a context for connecting to servers. A server must present a certificate for its host name from ``ca``, or
     from the system's CAs if ``ca`` is None. ``cert`` is the client certificate; its key is in ``key`` or in the same
     file. Raises OSError, including ssl.SSLError."""
-    context = ssl.create_default_context(ssl.Purpose.SERVER_AUTH, cafile=ca)
+    context = verifying_context(ca)
     context.hostname_checks_common_name = False
     context.minimum_version = lowest
     if cert is not None:

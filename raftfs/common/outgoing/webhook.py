@@ -16,6 +16,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.common.backoff import Backoff
 from raftfs.common.disk import text_files
+from raftfs.common.net.tls import verifying_context
 from raftfs.common.outgoing.proxies import proxy_for, with_netrc_credentials
 from raftfs.common.outgoing.sessions import CachingResolver
 from raftfs.common.redaction import redact
@@ -49,7 +50,7 @@ class Webhook:
 
     async def __aenter__(self) -> Self:
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(resolver=CachingResolver()),
+            connector=aiohttp.TCPConnector(resolver=CachingResolver(), ssl=verifying_context()),
             timeout=aiohttp.ClientTimeout(total=_RESPONSE_S_MAX),
             cookie_jar=aiohttp.DummyCookieJar(),
             proxy=self._proxy,

@@ -8,7 +8,6 @@ import hashlib
 import json
 import logging
 import os
-import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,6 +17,7 @@ import aiohttp
 from yarl import URL
 
 from raftfs import limits
+from raftfs.common.net.tls import verifying_context
 from raftfs.common.outgoing.sessions import CachingResolver
 from raftfs.common.redaction import Secret, redact
 from raftfs.errors import ConfigError
@@ -56,9 +56,7 @@ class Kubernetes:
         return cls(str(url), _SERVICE_ACCOUNT / "token", _SERVICE_ACCOUNT / "ca.crt")
 
     async def __aenter__(self) -> Self:
-        connector = aiohttp.TCPConnector(
-            resolver=CachingResolver(), ssl=ssl.create_default_context(cafile=self._ca_file)
-        )
+        connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=verifying_context(self._ca_file))
         self._session = aiohttp.ClientSession(connector=connector)
         return self
 

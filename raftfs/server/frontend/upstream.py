@@ -18,7 +18,7 @@ from raftfs import limits
 from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.common.http.request import ClientInfo
-from raftfs.common.net.tls import Contexts, explain
+from raftfs.common.net.tls import Contexts, explain, verifying_context
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, new_session, read_body
@@ -50,7 +50,7 @@ class Upstream:
         if not node.startswith("https://"):
             return True
         if self._system_tls_context is None:
-            self._system_tls_context = ssl.create_default_context()
+            self._system_tls_context = verifying_context()
         return self._system_tls_context
 
     def _ensure_session(self) -> aiohttp.ClientSession:

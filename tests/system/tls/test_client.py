@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import pickle
 import re
+import ssl
 import sys
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 
 from raftfs import AsyncClient, connect
 from raftfs.common.net import certificates
-from raftfs.common.net.tls import frontend_credentials
+from raftfs.common.net.tls import client_context, frontend_credentials
 from raftfs.config import FrontendTLS
 from raftfs.errors import ConfigError, InvalidRequest, NotTrusted, Unavailable
 from raftfs_cli.main import run
@@ -168,3 +169,12 @@ def test_cli_accepts_certificate_files_as_options(tmp_path: Path, capfd: pytest.
     assert "none.crt" in capfd.readouterr().err
     assert run([*words, "--ca", str(files.ca), "ls", "/"]) == exit_codes.UNAVAILABLE
     assert "cannot reach" in capfd.readouterr().err
+
+
+def test_strict_default_of_newer_pythons_is_not_inherited(monkeypatch: pytest.MonkeyPatch) -> None:
+    expected = client_context().verify_flags
+    strict = ssl.create_default_context()
+    strict.verify_flags |= ssl.VERIFY_X509_STRICT
+    monkeypatch.setattr(ssl, "create_default_context", lambda **_: strict)
+    assert client_context().verify_flags == expected
+    assert not expected & ssl.VERIFY_X509_STRICT
