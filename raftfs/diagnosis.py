@@ -277,6 +277,9 @@ _UNUSED_BINDING: Final = ProblemTemplate(
     "warning", "binding", "add the provider to [[auth.providers]] on all nodes, or correct or delete the binding"
 )
 _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
+_CERT_REJECTED: Final = ProblemTemplate(
+    "warning", "certificate", "correct or restore the files before the node restarts, because it would then use them"
+)
 _CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
     "certificate",
@@ -1008,6 +1011,8 @@ def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
         yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:
         yield from _find_certificate_expiry(probe.id, certificate)
+        if certificate.reload_problem is not None:
+            yield _CERT_REJECTED.make_problem(probe.id, f"keeps its previous certificate: {certificate.reload_problem}")
     yield from _check_member_list(report)
     for check in report.checks:
         if not check.ok and check.name not in _REDUNDANT_CHECKS:

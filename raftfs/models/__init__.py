@@ -891,11 +891,12 @@ class Check(_Response):
 
 class CertificateReport(_Response):
     """The TLS certificate that a node uses on the listener ``name``. ``expires_ms`` is null if that listener has no
-    certificate.
+    certificate. ``reload_problem``: why the node does not use the present certificate files; null if it does.
     """
 
     name: str
     expires_ms: int | None
+    reload_problem: str | None = None
 
 
 class NodeReport(_Response):

@@ -16,12 +16,13 @@ import re
 import ssl
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from time import time
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from raftfs.common.net.tls_trial import Use, find_handshake_failure
 from raftfs.common.thread_pool import to_thread
 from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
@@ -206,12 +207,19 @@ class _AlertCapturingContext(ssl.SSLContext):
 class Credentials:
     """A set of certificate files and their reloadable TLS contexts. ``name`` labels the metrics; ``table`` is the
     configuration section, for logs and errors. The constructor raises ConfigError for unusable files; after a failed
-    reload, the last valid contexts stay in use."""
+    reload, the last valid contexts stay in use.
 
-    def __init__(self, name: str, table: str, files: Files, make: Callable[[], LoadedContexts]) -> None:
+    New files must pass a handshake for each of ``uses`` that the previous ones passed. A use that has never worked may
+    be one that this installation does not need, for example behind a proxy, and must not prevent renewals."""
+
+    def __init__(
+        self, name: str, table: str, files: Files, make: Callable[[], LoadedContexts], uses: Sequence[Use] = ()
+    ) -> None:
         self.name = name
         self.table = table
         self.reload_failures = 0
+        self.reload_problem: str | None = None  # why the present files are not in use
+        self._uses = uses
         self._cert_key_ca = files
         self._files = tuple(path for path in files if path is not None)
         systemd_dir = os.environ.get("CREDENTIALS_DIRECTORY")  # holds systemd's copies of the files
@@ -220,7 +228,7 @@ class Credentials:
         )
         self._build_contexts, self._reload_lock = make, threading.Lock()
         self._tried_digest = self._seen_digest = self._digest_of_files()
-        self._contexts = self._load()
+        self._contexts, self.failed_uses = self._load()
         self._warned_s = float("-inf")
         self.warn_if_expiring()
 
@@ -248,6 +256,8 @@ class Credentials:
         before, self._seen_digest = self._seen_digest, await to_thread(self._digest_of_files)
         if self._seen_digest == before and self._seen_digest != self._tried_digest:
             await to_thread(self.reload)
+        elif self.reload_problem is not None and self._seen_digest == self._tried_digest:
+            await to_thread(self._retry_rejected_files)
         self.warn_if_expiring()
 
     def warn_if_expiring(self) -> None:
@@ -267,17 +277,40 @@ class Credentials:
         with self._reload_lock:
             before, self._tried_digest = self._tried_digest, self._digest_of_files()
             try:
-                self._contexts = self._load()
+                self._adopt_files()
             except ConfigError as error:
+                self.reload_problem = str(error)
                 self.reload_failures += 1
                 log.error("%s; the previous certificates remain in use", error)
                 return False
-            self._warned_s = float("-inf")
             if self._is_from_systemd and self._tried_digest == before:
                 log.warning("%s: the certificate files have not changed: %s", self.table, _RESTART_HINT)
             else:
                 log.info("%s: reloaded the certificate files; new connections will use them", self.table)
             return True
+
+    def _retry_rejected_files(self) -> None:
+        """A certificate from a machine whose clock is ahead becomes valid by itself."""
+        with self._reload_lock, suppress(ConfigError):
+            self._adopt_files()
+            log.info("%s: reloaded the certificate files, which have become usable", self.table)
+
+    def _adopt_files(self) -> None:
+        contexts, failed_uses = self._load()
+        for use, failure in failed_uses.items():
+            if use not in self.failed_uses:
+                raise ConfigError(failure)
+        self._contexts = contexts
+        self.failed_uses = failed_uses
+        self.reload_problem = None
+        self._warned_s = float("-inf")
+
+    def _try_uses(self) -> dict[Use, str]:
+        cert, key, _ = self._cert_key_ca
+        if cert is None:
+            return {}
+        failures = {use: find_handshake_failure(cert, key or cert, use) for use in self._uses}
+        return {use: f"{self.table}: {failure}" for use, failure in failures.items() if failure is not None}
 
     def _digest_of_files(self) -> bytes:
         """Return a digest of the files' contents, or of the errors if they cannot be read."""
@@ -290,9 +323,9 @@ class Credentials:
                 digest.update(f"error {error.errno} ".encode())
         return digest.digest()
 
-    def _load(self) -> LoadedContexts:
+    def _load(self) -> tuple[LoadedContexts, dict[Use, str]]:
         try:
-            return self._build_contexts()
+            return self._build_contexts(), self._try_uses()
         except OSError as error:  # ssl.SSLError is one, too
             raise ConfigError(f"{self.table}: {explain_certificate_error(error, *self._cert_key_ca)}") from error
         except ConfigError as error:
@@ -344,38 +377,54 @@ class ClientPortFiles(CertificateFiles[Path], Protocol):
     def require_client_cert(self) -> bool: ...
 
 
-def peer_credentials(files: CertificateFiles[Path]) -> Credentials:
+def peer_credentials(files: CertificateFiles[Path], member: str | None = None) -> Credentials:
     """Return the credentials for both directions of the peer port: mutual TLS 1.3 with a single CA."""
-    cert, key, ca, lowest = files.cert, files.key, files.ca, ssl.TLSVersion.TLSv1_3
-    return Credentials("peer", "peer_tls", (cert, key, ca), lambda: LoadedContexts(
-        server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest),
-        _chain_expiry_ms(cert)
-    ))  # fmt: skip
+    cert, key, ca = files.cert, files.key, files.ca
+
+    def load() -> LoadedContexts:
+        server = server_context(cert, key, ca=ca, lowest=ssl.TLSVersion.TLSv1_3)
+        client = client_context(ca, cert, key, lowest=ssl.TLSVersion.TLSv1_3)
+        return LoadedContexts(server, client, _chain_expiry_ms(cert))
+
+    return Credentials("peer", "peer_tls", (cert, key, ca), load, [Use("server", ca, member), Use("client", ca)])
 
 
-def node_credentials(files: ClientPortFiles, *, ask: bool = False) -> Credentials:
-    """Return a node's credentials for its client port and forwarding. ``ask`` requests optional client certificates."""
-    cert, key, ca, need = files.cert, files.key, files.ca, files.require_client_cert
-    return Credentials("client", "client_tls", (cert, key, ca), lambda: LoadedContexts(
-        server_context(cert, key, ca=ca if need or ask else None, need=need), client_context(ca, cert, key),
-        _chain_expiry_ms(cert),
-    ))  # fmt: skip
+def node_credentials(files: ClientPortFiles, *, ask: bool = False, host: str | None = None) -> Credentials:
+    """Return a node's credentials for its client port and forwarding. ``ask`` requests optional client certificates.
+    ``host`` is that of its URL."""
+    cert, key, ca = files.cert, files.key, files.ca
+    ca_of_clients = ca if files.require_client_cert or ask else None
+
+    def load() -> LoadedContexts:
+        server = server_context(cert, key, ca=ca_of_clients, need=files.require_client_cert)
+        return LoadedContexts(server, client_context(ca, cert, key), _chain_expiry_ms(cert))
+
+    uses = [Use("server", cert), Use("server", ca), Use("server", cert, host)]
+    if ca_of_clients is not None:
+        uses.append(Use("client", ca_of_clients))
+    return Credentials("client", "client_tls", (cert, key, ca), load, uses)
 
 
 def frontend_credentials(files: ClientPortFiles) -> Credentials:
     """Return the server-only credentials for a frontend's port. With a CA, clients may present a certificate."""
     cert, key, ca = files.cert, files.key, files.ca
-    return Credentials("frontend", "tls", (cert, key, ca), lambda: LoadedContexts(
-        server_context(cert, key, ca=ca, need=files.require_client_cert), None, _chain_expiry_ms(cert)
-    ))  # fmt: skip
+
+    def load() -> LoadedContexts:
+        server = server_context(cert, key, ca=ca, need=files.require_client_cert)
+        return LoadedContexts(server, None, _chain_expiry_ms(cert))
+
+    uses = [Use("server", cert)]  # it does not know which CAs its clients trust
+    return Credentials("frontend", "tls", (cert, key, ca), load, uses)
 
 
 def dialing_credentials(files: CertificateFiles[Path | None]) -> Credentials:
     """Return the client-only credentials with which a frontend connects to nodes."""
     cert, key, ca = files.cert, files.key, files.ca
-    return Credentials("nodes", "nodes_tls", (cert, key, ca), lambda: LoadedContexts(
-        None, client_context(ca, cert, key), None if cert is None else _chain_expiry_ms(cert)
-    ))  # fmt: skip
+
+    def load() -> LoadedContexts:
+        return LoadedContexts(None, client_context(ca, cert, key), None if cert is None else _chain_expiry_ms(cert))
+
+    return Credentials("nodes", "nodes_tls", (cert, key, ca), load, [Use("client", cert), Use("client", ca)])
 
 
 def _chain_expiry_ms(cert: Path) -> int:

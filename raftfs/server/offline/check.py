@@ -35,26 +35,22 @@ def check_files(config: NodeConfig) -> list[str]:
 
 
 def _check_certificates(config: NodeConfig) -> list[str]:
-    """Check that the certificates can be loaded and are issued for this node."""
-    notes = []
+    """Try the certificates as a reload does. A proxy may hide that of the client port, so its failures are notes."""
     if config.peer_tls is not None:
-        peer_credentials(config.peer_tls)
-        if missing := _certificate_name_warnings("peer_tls", config.peer_tls.cert, config.id, exact=True):
-            raise ConfigError(missing[0])
-    if config.client_tls is not None:
-        node_credentials(config.client_tls)
-        notes += _certificate_name_warnings(
-            "client_tls", config.client_tls.cert, urlsplit(config.me.url).hostname or ""
-        )
-    return notes
-
-
-def _certificate_name_warnings(section: str, cert: Path, name: str, *, exact: bool = False) -> list[str]:
-    names = read(cert)[0].names
-    matches_wildcard = not exact and any(each.startswith("*.") and each[1:] == name[name.find(".") :] for each in names)
-    if name in names or matches_wildcard:
+        failures = list(peer_credentials(config.peer_tls, config.id).failed_uses.values())
+        cert = config.peer_tls.cert
+        names = read(cert)[0].names
+        if config.id not in names:  # TLS also accepts a wildcard, but members do not
+            raise ConfigError(
+                f"peer_tls: the certificate {cert} is not issued for {config.id}, but for {', '.join(names)}"
+            )
+        if failures:
+            raise ConfigError(failures[0])
+    if config.client_tls is None:
         return []
-    return [f"{section}: the certificate {cert} is not issued for {name}, but for {', '.join(names)}"]
+    host = urlsplit(config.me.url).hostname
+    credentials = node_credentials(config.client_tls, ask=config.auth is not None, host=host)
+    return list(dict.fromkeys(credentials.failed_uses.values()))
 
 
 def _check_data_dir(config: NodeConfig) -> list[str]:

@@ -10,13 +10,17 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftfs.common.net import certificates
 from raftfs.config import PeerTLS
 
+BOTH_USAGES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 
-def issue_with_validity(ca: Path, into: Path, name: str, *, start_days: float, end_days: float) -> PeerTLS:
+
+def issue_with_validity(
+    ca: Path, into: Path, name: str, *, start_days: float, end_days: float, usages=BOTH_USAGES
+) -> PeerTLS:
     """Write a certificate for ``name`` and 127.0.0.1 to the directory ``into``, signed by the CA in the directory
     ``ca``. Its validity period is given in days from now."""
     crt, key_file = ca / "ca.crt", ca / "ca.key"
@@ -35,6 +39,7 @@ def issue_with_validity(ca: Path, into: Path, name: str, *, start_days: float, e
         .not_valid_before(now + timedelta(days=start_days))
         .not_valid_after(now + timedelta(days=end_days))
         .add_extension(names, critical=False)
+        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
         .sign(ca_key, hashes.SHA256())
     )

@@ -247,9 +247,12 @@ def test_background_traffic_detects_a_rotation_in_the_wrong_order(tmp_path: Path
     """Validates the previous test: clients fail if a certificate is installed before they trust its CA."""
     with run_cluster(tmp_path / "cluster", tls=True) as cluster:
         ca, new = ca_directory(cluster), tmp_path / "new"
-        traffic = BackgroundTraffic(cluster, ca / "ca.crt")
+        old = Path(shutil.copy(ca / "ca.crt", tmp_path))
+        traffic = BackgroundTraffic(cluster, old)
         with traffic.run_in_background() as more:
             more(10)
+            certificates.make_ca(new, subject="the new CA")
+            replace_atomically(ca / "ca.crt", old.read_bytes() + (new / "ca.crt").read_bytes())
             for name in cluster.nodes:
                 files = valid_certificate(new, name)
                 replace_atomically(ca / f"{name}.key", files.key.read_bytes())

@@ -215,7 +215,10 @@ class ClusterView:
             full=self._space.full,
             fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
             checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.readiness_checks()],
-            certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
+            certificates=[
+                models.CertificateReport(name=c.name, expires_ms=c.expires_ms, reload_problem=c.reload_problem)
+                for c in self._certificates
+            ],
             rollback_ms=self._consensus.status().rollback_ms or None,
             permission_problem=self.permission_problem(),
             verifies_pages=self._reader.verifies_pages,

@@ -1,0 +1,94 @@
+"""A server adopts new certificate files only if they work where the previous ones did."""
+
+import asyncio
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from raftfs.common.net import certificates, tls
+from raftfs.config import ClientTLS, NodeConfig
+from raftfs.errors import ConfigError
+from raftfs.server.offline.check import check_files
+from raftfs.testing.processes import raftfs_command
+from tests.support.clusters import run_cluster, wait_until
+from tests.system.tls.invalid_certificates import BOTH_USAGES, issue_with_validity, valid_certificate
+
+LOADERS = {
+    "peer": lambda files: tls.peer_credentials(files, "n1"),
+    "node": lambda files: tls.node_credentials(files, ask=True, host="n1"),
+    "frontend": tls.frontend_credentials,
+    "dialing": tls.dialing_credentials,
+}
+RENEWALS = {  # the differences from a good certificate, the reason, and who rejects it
+    "good": ({}, "", ()),
+    "expired": ({"end_days": -1}, "has expired", LOADERS),
+    "not yet valid": ({"start_days": 1}, "not yet valid", LOADERS),
+    "no clientAuth": ({"usages": BOTH_USAGES[:1]}, "client authentication", ("peer", "node", "dialing")),
+    "no serverAuth": ({"usages": BOTH_USAGES[1:]}, "server authentication", ("peer", "node", "frontend")),
+    "other name": ({"name": "n2"}, "not valid for 'n1'", ("peer", "node")),
+    "unknown CA": ({"issuer": "other"}, "issuer", ("peer", "node", "dialing")),
+}
+
+
+@pytest.fixture
+def files(tmp_path):
+    certificates.make_ca(tmp_path / "other", subject="another CA")
+    return ClientTLS(**valid_certificate(tmp_path / "ca", "n1").model_dump())
+
+
+def renew(files, issuer=None, name="n1", **options):
+    folder = files.ca.parent
+    options = {"start_days": -30, "end_days": 30} | options
+    new = issue_with_validity(folder.with_name(issuer or folder.name), folder / "new", name, **options)
+    shutil.copyfile(new.cert, files.cert)
+    shutil.copyfile(new.key, files.key)
+
+
+@pytest.mark.parametrize("server", LOADERS)
+@pytest.mark.parametrize("renewal", RENEWALS)
+def test_renewal_is_tried_for_each_use(files, server, renewal):
+    options, reason, rejecting = RENEWALS[renewal]
+    credentials = LOADERS[server](files)
+    assert not credentials.failed_uses
+    before = credentials.expires_ms
+    renew(files, **options)
+    assert credentials.reload() == (server not in rejecting)
+    assert (credentials.expires_ms == before) == (server in rejecting)
+    if server in rejecting:
+        assert reason in credentials.reload_problem
+
+
+def test_use_that_never_worked_prevents_no_renewal(files):
+    credentials = tls.node_credentials(files, host="proxy.example")
+    renew(files)
+    assert credentials.reload()
+    renew(files, end_days=-1)
+    assert not credentials.reload()
+
+
+async def test_certificate_is_adopted_when_it_becomes_valid(files):
+    credentials = tls.peer_credentials(files, "n1")
+    before = credentials.expires_ms
+    renew(files, start_days=3 / 86_400)
+    async with asyncio.timeout(60):
+        while credentials.expires_ms == before:
+            await credentials.reload_if_changed()
+            await asyncio.sleep(0.2)
+    assert credentials.reload_problem is None
+    assert credentials.reload_failures <= 1
+
+
+def test_doctor_and_the_check_of_files_name_the_cause(tmp_path):
+    with run_cluster(tmp_path, nodes=1, tls=True) as cluster:
+        config = NodeConfig.load(cluster.dir / "n1" / "raftfs.toml")
+        renew(config.peer_tls, usages=BOTH_USAGES[:1])
+        cluster.kill("n1", signal.SIGHUP)
+        wait_until("the rejection", lambda: "fails client authentication" in cluster.log_path("n1").read_text())
+        environment = os.environ | cluster.environment
+        doctor = subprocess.run([*raftfs_command(), "doctor"], env=environment, capture_output=True, check=False)
+        assert b"fails client authentication" in doctor.stdout
+        with pytest.raises(ConfigError, match="fails client authentication"):
+            check_files(config)
