@@ -72,6 +72,7 @@ _TABLES: Final = {
     "withheld_version": _Table(
         ("id",), [("due_ms = due_ms - withheld_ms + :to, withheld_ms = :to", "withheld_ms > :now")], Since.KEPT_VERSIONS
     ),
+    "read_hold": _Table(("id",), [_clamp("created_ms", "modified_ms")], Since.HOLDS_OF_PATHS),
     "history_policy": _Table(("path",), [_clamp("ended_ms")], Since.KEPT_VERSIONS),
     "below": _Table(("inode",), [_clamp("names_ms")], Since.DIRECTORY_TIMES),
     "outcome": _Table(("seq",), [_clamp("time_ms")]),
@@ -103,7 +104,7 @@ def start_clock_rewind(db: sqlite3.Connection, meta: StateMeta) -> None:
 def continue_clock_rewind(db: sqlite3.Connection, meta: StateMeta, rewind: ClockRewind) -> None:
     """Correct a bounded number of rows, and store the position."""
     budget = meta.rules.rewind_rows_max
-    names = [*_TABLES]
+    names = [name for name, table in _TABLES.items() if meta.format >= table.since]
     for name in names[names.index(rewind.table) :]:
         if name != rewind.table:
             rewind = rewind._replace(table=name, after=())
