@@ -1024,7 +1024,8 @@ def _find_certificate_expiry(where: str, certificate: CertificateReport) -> Iter
     if certificate.expires_ms is None:
         return
     left_s = certificate.expires_ms / 1000 - time.time()
-    if left_s < limits.CERTIFICATE_WARNING_S:
+    is_early = certificate.warning_ms is not None and 1000 * time.time() < certificate.warning_ms
+    if left_s < limits.CERTIFICATE_WARNING_S and not is_early:
         when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-        found = _CERT_EXPIRY.make_problem(where, f"its certificate ({certificate.name}) {when}")
+        found = _CERT_EXPIRY.make_problem(where, f"its certificate ({certificate.name}) or that of its CA {when}")
         yield replace(found, severity="critical") if left_s < 0 else found

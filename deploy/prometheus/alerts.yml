@@ -335,7 +335,9 @@ groups:
             processes are using it.
 
       - alert: RaftfsCertificateExpires
-        expr: raftfs_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          raftfs_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless raftfs_certificate_warning_timestamp_seconds > time()
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -892,10 +892,12 @@ class Check(_Response):
 class CertificateReport(_Response):
     """The TLS certificate that a node uses on the listener ``name``. ``expires_ms`` is null if that listener has no
     certificate. ``reload_problem``: why the node does not use the present certificate files; null if it does.
+    The expiry is that of the CA if that is earlier, and ``raftfs doctor`` reports it from ``warning_ms`` on.
     """
 
     name: str
     expires_ms: int | None
+    warning_ms: int | None = None
     reload_problem: str | None = None
 
 

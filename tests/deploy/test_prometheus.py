@@ -156,6 +156,8 @@ HEALTHY = {
     'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="+Inf"}': "0+100x150",
     'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(30 * 86400),
+    'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="peer"}': str(6 * 86400),  # short-lived
+    'raftfs_certificate_warning_timestamp_seconds{instance="1",listener="peer"}': str(4 * 86400),
     'raftfs_certificate_reload_failures_total{instance="1",listener="client"}': "0",
     'raftfs_http_request_seconds_count{instance="1",status="500"}': "0",
     'raftfs_http_request_seconds_count{instance="1",status="503"}': "0+5x150",

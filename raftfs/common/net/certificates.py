@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
@@ -121,6 +122,29 @@ def read_own_chain(path: Path) -> list[Certificate]:
             "has issued"
         )
     return [_summarize_certificate(certificate) for certificate in loaded]
+
+
+def read_issuers(cert: Path, ca: Path) -> list[Certificate]:
+    """Return the certificates in ``ca`` on which the chain in ``cert`` depends. Others may be left from a rotation, and
+    a renewed CA may be there twice."""
+    unused = _load_pem_certificates(ca)
+    last = _load_pem_certificates(cert)[-1]
+    found = []
+    while issuers := [one for one in unused if _has_issued(one, last)]:
+        last = max(issuers, key=lambda one: one.not_valid_after_utc)
+        unused = [one for one in unused if one not in issuers]
+        found.append(_summarize_certificate(last))
+        if last.subject == last.issuer:
+            break
+    return found
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
+        return False
+    return True
 
 
 def _load_pem_certificates(path: Path) -> list[x509.Certificate]:

@@ -64,11 +64,13 @@ Files: TypeAlias = tuple[Path | None, Path | None, Path | None]
 
 
 class LoadedContexts(NamedTuple):
-    """The TLS contexts from one load of the certificate files, and the local certificate's expiry time, if any."""
+    """The TLS contexts from one load of the certificate files, the time at which the local certificate or its CA
+    expires, if there is one, and the time from which that deserves a warning."""
 
     server: ssl.SSLContext | None
     client: ssl.SSLContext | None
     expires_ms: int | None
+    warning_ms: int | None = None
 
 
 def server_context(
@@ -250,6 +252,10 @@ class Credentials:
         """The current certificate's expiry time in milliseconds since the epoch, or None without a certificate."""
         return self._contexts.expires_ms
 
+    @property
+    def warning_ms(self) -> int | None:
+        return self._contexts.warning_ms
+
     async def reload_if_changed(self) -> None:
         """Reload changed files once they have been stable between two calls, because a certificate and its key cannot
         be replaced atomically. Also warn if the certificate expires soon."""
@@ -266,11 +272,11 @@ class Credentials:
         if self.expires_ms is None or now_s - self._warned_s < TLS_WARN_S:
             return
         left_s = self.expires_ms / 1000 - now_s
-        if left_s < CERTIFICATE_WARNING_S:
+        if 1000 * now_s > (self.warning_ms or self.expires_ms):
             self._warned_s = now_s
             when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
             advice = _RESTART_HINT if self._is_from_systemd else "replace it with a new one"
-            log.warning("%s: the certificate in %s %s: %s", self.table, self._files[0], when, advice)
+            log.warning("%s: the certificate in %s, or its CA, %s: %s", self.table, self._files[0], when, advice)
 
     def reload(self) -> bool:
         """Load the files for new handshakes. If they are invalid, log an error and return False. Thread-safe."""
@@ -384,7 +390,7 @@ def peer_credentials(files: CertificateFiles[Path], member: str | None = None) -
     def load() -> LoadedContexts:
         server = server_context(cert, key, ca=ca, lowest=ssl.TLSVersion.TLSv1_3)
         client = client_context(ca, cert, key, lowest=ssl.TLSVersion.TLSv1_3)
-        return LoadedContexts(server, client, _chain_expiry_ms(cert))
+        return LoadedContexts(server, client, *_find_expiry(cert, ca))
 
     return Credentials("peer", "peer_tls", (cert, key, ca), load, [Use("server", ca, member), Use("client", ca)])
 
@@ -397,7 +403,7 @@ def node_credentials(files: ClientPortFiles, *, ask: bool = False, host: str | N
 
     def load() -> LoadedContexts:
         server = server_context(cert, key, ca=ca_of_clients, need=files.require_client_cert)
-        return LoadedContexts(server, client_context(ca, cert, key), _chain_expiry_ms(cert))
+        return LoadedContexts(server, client_context(ca, cert, key), *_find_expiry(cert, ca))
 
     uses = [Use("server", cert), Use("server", ca), Use("server", cert, host)]
     if ca_of_clients is not None:
@@ -411,7 +417,7 @@ def frontend_credentials(files: ClientPortFiles) -> Credentials:
 
     def load() -> LoadedContexts:
         server = server_context(cert, key, ca=ca, need=files.require_client_cert)
-        return LoadedContexts(server, None, _chain_expiry_ms(cert))
+        return LoadedContexts(server, None, *_find_expiry(cert, ca))
 
     uses = [Use("server", cert)]  # it does not know which CAs its clients trust
     return Credentials("frontend", "tls", (cert, key, ca), load, uses)
@@ -422,16 +428,29 @@ def dialing_credentials(files: CertificateFiles[Path | None]) -> Credentials:
     cert, key, ca = files.cert, files.key, files.ca
 
     def load() -> LoadedContexts:
-        return LoadedContexts(None, client_context(ca, cert, key), None if cert is None else _chain_expiry_ms(cert))
+        client = client_context(ca, cert, key)
+        if cert is None:
+            return LoadedContexts(None, client, None)
+        return LoadedContexts(None, client, *_find_expiry(cert, ca))
 
     return Credentials("nodes", "nodes_tls", (cert, key, ca), load, [Use("client", cert), Use("client", ca)])
 
 
-def _chain_expiry_ms(cert: Path) -> int:
-    """Return the earliest expiry time in a certificate chain. Raises ConfigError if clients would reject the chain."""
-    from raftfs.common.net.certificates import read_own_chain  # slow to import, so only on demand
+def _find_expiry(cert: Path, ca: Path | None) -> tuple[int, int]:
+    """Return the earliest expiry in a certificate chain with its CA, and the time from which to warn. Raises
+    ConfigError if clients would reject the chain."""
+    from raftfs.common.net.certificates import read_issuers, read_own_chain  # slow to import, so only on demand
 
-    return min(certificate.not_after_ms for certificate in read_own_chain(cert))
+    chain = read_own_chain(cert)
+    if ca is not None:
+        try:
+            chain += read_issuers(cert, ca)
+        except ConfigError as error:  # OpenSSL accepts more files than that parser
+            log.warning("the expiry of the CA is unknown: %s", error)
+    first = min(chain, key=lambda certificate: certificate.not_after_ms)
+    # Automatic renewals usually begin when a third of the lifetime is left.
+    notice_ms = min(int(1000 * CERTIFICATE_WARNING_S), (first.not_after_ms - first.not_before_ms) // 4)
+    return first.not_after_ms, first.not_after_ms - notice_ms
 
 
 @asynccontextmanager

@@ -157,7 +157,7 @@ def test_expiring_certificate_logs_one_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, end_days: float, says: str | None
 ) -> None:
     certificates.make_ca(tmp_path / "ca")
-    files = issue_with_validity(tmp_path / "ca", tmp_path, "server", start_days=-30, end_days=end_days)
+    files = issue_with_validity(tmp_path / "ca", tmp_path, "server", start_days=-300, end_days=end_days)
     credentials = frontend_credentials(FrontendTLS(cert=files.cert, key=files.key))
     credentials.warn_if_expiring()
     warnings = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]

@@ -92,3 +92,18 @@ def test_doctor_and_the_check_of_files_name_the_cause(tmp_path):
         assert b"fails client authentication" in doctor.stdout
         with pytest.raises(ConfigError, match="fails client authentication"):
             check_files(config)
+
+
+def test_expiry_includes_only_the_issuing_ca(tmp_path):
+    left_over = certificates.make_ca(tmp_path / "old", days=1)
+    (issuer,) = certificates.read(certificates.make_ca(tmp_path / "ca", days=2))
+    files = issue_with_validity(tmp_path / "ca", tmp_path, "n1", start_days=-1, end_days=300)
+    files.ca.write_bytes(left_over.read_bytes() + files.ca.read_bytes())
+    assert tls.peer_credentials(files).expires_ms == issuer.not_after_ms
+
+
+@pytest.mark.parametrize(("days_left", "warns"), [(6, False), (2, False), (1, True)])
+def test_short_lived_certificate_warns_only_near_its_end(files, caplog, days_left, warns):
+    renew(files, start_days=days_left - 6.5, end_days=days_left)
+    tls.peer_credentials(files)
+    assert ("expires in" in caplog.text) == warns

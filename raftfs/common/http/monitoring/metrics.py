@@ -102,16 +102,20 @@ class HttpMetrics(Collector):
         return [seconds, received, sent]
 
     def _collect_certificates(self) -> Iterable[Metric]:
-        text = "Expiry time of the TLS certificate presented to new connections, in seconds since the Unix epoch"
+        text = "Expiry time of the TLS certificate of new connections or of its CA, in seconds since the Unix epoch"
         expiry = GaugeMetricFamily("raftfs_certificate_expiry_timestamp_seconds", text, labels=["listener"])
+        text = "Time from which the expiry of that certificate deserves a warning, in seconds since the Unix epoch"
+        warning = GaugeMetricFamily("raftfs_certificate_warning_timestamp_seconds", text, labels=["listener"])
         text = "Number of times that changed certificate files failed to load, leaving the previous certificate in use"
         failures = CounterMetricFamily("raftfs_certificate_reload_failures", text, labels=["listener"])
         for each in self.certificates:
             if each.expires_ms is not None:
                 expiry.add_metric([each.name], each.expires_ms / 1000)
+            if each.warning_ms is not None:
+                warning.add_metric([each.name], each.warning_ms / 1000)
         for labels, row in self._counters.totals("reload_failures").items():
             failures.add_metric(labels, row[0])
-        return [expiry, failures]
+        return [expiry, warning, failures]
 
     def scrape_response(self, accept: str = "") -> Response:
         """Return all metrics in the Prometheus text format, in the version that the Accept header requests."""

@@ -216,7 +216,9 @@ class ClusterView:
             fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
             checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.readiness_checks()],
             certificates=[
-                models.CertificateReport(name=c.name, expires_ms=c.expires_ms, reload_problem=c.reload_problem)
+                models.CertificateReport(
+                    name=c.name, expires_ms=c.expires_ms, warning_ms=c.warning_ms, reload_problem=c.reload_problem
+                )
                 for c in self._certificates
             ],
             rollback_ms=self._consensus.status().rollback_ms or None,
