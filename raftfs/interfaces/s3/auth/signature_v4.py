@@ -299,10 +299,20 @@ def _headers_lacking_signature(headers: tuple[str, ...], signed: str, in_url: bo
 def _canonical_headers(headers: Headers, signed: str) -> str:
     lines = ""
     for name in signed.split(";"):
-        values = headers.getall(name, ())
+        values = headers.getall(name, ()) or _removed_by_proxy(headers, name)
         value = " ".join(values[0].split()) if len(values) == 1 else ",".join(map(" ".join, map(str.split, values)))
         lines += f"{name}:{value}\n"
     return lines
+
+
+def _removed_by_proxy(headers: Headers, name: str) -> list[str]:
+    """Return the values of a signed header that did not arrive. Without Transfer-Encoding there is no body, so a signed
+    length still limits an upload."""
+    if name == "expect":
+        return ["100-continue"]
+    if name == "content-length" and "Transfer-Encoding" not in headers:
+        return ["0"]
+    return []
 
 
 def _canonical_request(request: S3Request, path: str, signed: str, payload: str, *, sorts_values: bool = True) -> str:

@@ -5,6 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from multidict import CIMultiDict
 
 from raftfs.interfaces.s3.auth import signature_v4
@@ -12,7 +15,7 @@ from raftfs.interfaces.s3.auth.signature_v4 import EMPTY_SHA256
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.protocol.errors import S3Error
 from raftfs.interfaces.s3.protocol.request import S3Request
-from tests.interfaces.s3.auth.example_requests import KEY, get_secret, release_bodies, request
+from tests.interfaces.s3.auth.example_requests import KEY, SECRET, get_secret, release_bodies, request
 
 __all__ = ["release_bodies"]  # a fixture
 
@@ -78,6 +81,29 @@ async def test_wrong_expired_or_missing_signatures_are_rejected() -> None:
         {**altered.headers, "Authorization": altered.headers["Authorization"].replace(KEY, "nobody")}
     )
     assert await rejection_code(altered) == "InvalidAccessKeyId"
+
+
+@pytest.mark.parametrize(
+    ("removed", "added", "is_accepted"),
+    [
+        ({"Expect": "100-continue"}, {}, True),
+        ({"Content-Length": "0"}, {}, True),
+        ({"Content-Length": "5"}, {}, False),
+        ({"Content-Length": "0"}, {"Content-Length": "5"}, False),
+        ({"Content-Length": "0"}, {"Transfer-Encoding": "chunked"}, False),
+    ],
+)
+async def test_proxy_may_remove_a_signed_header_that_limits_nothing(monkeypatch, removed, added, is_accepted) -> None:
+    monkeypatch.setattr("botocore.auth.SIGNED_HEADERS_BLACKLIST", [])
+    sent = AWSRequest("PUT", f"http://{HOST}/key", {"host": HOST, **removed})
+    S3SigV4Auth(Credentials(KEY, SECRET), "s3", "us-east-1").add_auth(sent)
+    arrived = request(
+        "PUT", "/key", {name: value for name, value in sent.headers.items() if name not in removed} | added
+    )
+    if is_accepted:
+        await signature_v4.authenticate(arrived, get_secret, datetime.now(UTC))
+    else:
+        assert await rejection_code(arrived, datetime.now(UTC)) == "SignatureDoesNotMatch"
 
 
 async def test_presigned_signature_is_not_valid_for_other_requests() -> None:
