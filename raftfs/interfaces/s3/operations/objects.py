@@ -101,6 +101,7 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
     headers["ETag"] = f'"{sums.etag}"'
     headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
     headers["Accept-Ranges"] = "bytes"
+    headers["Vary"] = "Origin"  # or a browser answers a fetch with the cached response of an <img>, which lacks CORS
     if sums.algorithm and _is_checksum_requested(request):
         headers |= sums.headers
     if request.query_text and not _RESPONSE_OVERRIDES.keys().isdisjoint(request.query):

@@ -202,3 +202,12 @@ def test_object_of_one_chunk_takes_one_log_entry(s3: Any, bucket: str, endpoint:
         entries.append(endpoint.fs.admin.cluster.status().applied_index - before)
     assert min(entries) == 1
     assert [endpoint.fs.read(f"/{bucket}/new/{name}") for name in ("first", "second")] == [first, second]
+
+
+@pytest.mark.parametrize("size", [100, 2_000_000])
+def test_response_to_a_request_without_origin_varies_by_origin(s3: Any, bucket: str, size: int) -> None:
+    s3.put_object(Bucket=bucket, Key="photo", Body=bytes(size))
+    for _ in range(2):  # the second read can take the fast path
+        response = s3.get_object(Bucket=bucket, Key="photo")
+        response["Body"].read()
+        assert response["ResponseMetadata"]["HTTPHeaders"]["vary"] == "Origin"
