@@ -140,7 +140,8 @@ class CopyRequest:
 
     async def new_checksums(self, found: LocatedEntry) -> dict[str, str]:
         """Return the metadata with the requested checksum, if the source lacks it. This reads the source."""
-        if self.algorithm is None or self.algorithm == attributes.stored_checksums(found.entry).algorithm:
+        stored = attributes.stored_checksums(found.entry)
+        if self.algorithm is None or (self.algorithm == stored.algorithm and stored.checksum_type != "COMPOSITE"):
             return {}
         with translate_write_errors(self._call.key):
             sums = await download_and_checksum(self._call, self.source.byte_range_reference(found), self.algorithm)

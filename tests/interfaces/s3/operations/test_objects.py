@@ -211,3 +211,14 @@ def test_response_to_a_request_without_origin_varies_by_origin(s3: Any, bucket: 
         response = s3.get_object(Bucket=bucket, Key="photo")
         response["Body"].read()
         assert response["ResponseMetadata"]["HTTPHeaders"]["vary"] == "Origin"
+
+
+def test_copy_of_a_multipart_object_gets_the_checksum_of_its_whole_content(s3: Any, bucket: str) -> None:
+    source = {"Bucket": bucket, "Key": "source"}
+    upload = s3.create_multipart_upload(**source, ChecksumAlgorithm="SHA256")["UploadId"]
+    part = s3.upload_part(**source, UploadId=upload, PartNumber=1, Body=b"all of it", ChecksumAlgorithm="SHA256")
+    listed = {"PartNumber": 1, "ETag": part["ETag"], "ChecksumSHA256": part["ChecksumSHA256"]}
+    s3.complete_multipart_upload(**source, UploadId=upload, MultipartUpload={"Parts": [listed]})
+    s3.copy_object(Bucket=bucket, Key="copy", CopySource=source, ChecksumAlgorithm="SHA256")
+    copy = s3.head_object(Bucket=bucket, Key="copy", ChecksumMode="ENABLED")
+    assert (copy["ChecksumSHA256"], copy["ChecksumType"]) == (part["ChecksumSHA256"], "FULL_OBJECT")
