@@ -147,14 +147,35 @@ def _seaweedfs(directory: Path) -> Iterator[Endpoint]:
     for port in (master_port, *volume_ports):
         (directory / str(port)).mkdir()
     commands = [
-        ["weed", "master", *listen, f"-port={master_port}", f"-mdir={master_port}", "-peers=none",
-         "-defaultReplication=002", "-volumeSizeLimitMB=1024", "-telemetry=false"],
-        *(["weed", "volume", *listen, f"-port={port}", f"-dir={port}", "-max=30", f"-mserver={master}"]
-          for port in volume_ports),
-        ["weed", "filer", *listen, f"-port={filer_port}", f"-master={master}", f"-localSocket={directory}/filer.sock",
-         "-s3", f"-s3.port={s3_port}", "-s3.port.iceberg=0", "-s3.config=s3.json",
-         f"-s3.localSocket={directory}/s3.sock"],
-    ]  # fmt: skip
+        [
+            "weed",
+            "master",
+            *listen,
+            f"-port={master_port}",
+            f"-mdir={master_port}",
+            "-peers=none",
+            "-defaultReplication=002",
+            "-volumeSizeLimitMB=1024",
+            "-telemetry=false",
+        ],
+        *(
+            ["weed", "volume", *listen, f"-port={port}", f"-dir={port}", "-max=30", f"-mserver={master}"]
+            for port in volume_ports
+        ),
+        [
+            "weed",
+            "filer",
+            *listen,
+            f"-port={filer_port}",
+            f"-master={master}",
+            f"-localSocket={directory}/filer.sock",
+            "-s3",
+            f"-s3.port={s3_port}",
+            "-s3.port.iceberg=0",
+            "-s3.config=s3.json",
+            f"-s3.localSocket={directory}/s3.sock",
+        ],
+    ]
     shell = ["weed", "shell", f"-master={master}", f"-filer={_HOST}:{filer_port}"]
     enable_fsync = "fs.configure -locationPrefix=/buckets/ -fsync -apply\n"
     with processes.running(commands, directory) as pids:
@@ -234,11 +255,18 @@ def etcd(directory: Path) -> Iterator[Endpoint]:
     peer_urls = {f"member{number}": f"http://{_HOST}:{_ETCD_PORT + 3 + number}" for number in range(3)}
     members = ",".join(f"{name}={url}" for name, url in peer_urls.items())
     commands = [
-        ["etcd", f"--name={name}", f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
-         f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={members}",
-         "--log-level=error"]
+        [
+            "etcd",
+            f"--name={name}",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster={members}",
+            "--log-level=error",
+        ]
         for client, (name, peer) in zip(client_urls, peer_urls.items(), strict=True)
-    ]  # fmt: skip
+    ]
     with processes.running(commands, directory) as pids:
         yield Endpoint(processes.wait_for(lambda: next(filter(_is_etcd_leader, client_urls), None), "etcd"), pids)
 

@@ -3,10 +3,24 @@
 from typing import Final
 
 TIME_SHARES: Final = {
-    "s3": 44, "library": 24, "programs": 20, "etcd": 6, "failover": 6, "mount": 40, "growth": 20, "memory": 10,
-    "network": 30, "lifecycle": 10, "recovery": 20, "scale": 100, "slow_clients": 20, "overload": 100, "keys": 10,
-    "s3_clients": 22, "s3_clients_tls": 24,
-}  # fmt: skip
+    "s3": 44,
+    "library": 24,
+    "programs": 20,
+    "etcd": 6,
+    "failover": 6,
+    "mount": 40,
+    "growth": 20,
+    "memory": 10,
+    "network": 30,
+    "lifecycle": 10,
+    "recovery": 20,
+    "scale": 100,
+    "slow_clients": 20,
+    "overload": 100,
+    "keys": 10,
+    "s3_clients": 22,
+    "s3_clients_tls": 24,
+}
 """All sets, each with its relative share of ``--time-limit``."""
 
 DEFAULT: Final = (

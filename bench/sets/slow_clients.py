@@ -40,8 +40,13 @@ _VERIFIED_UPLOADS: Final = 100
 _MEDIUM_PUTS_MAX: Final = 512
 _SETTLING_S: Final = 5.0  # between the arrival of the slow clients and the first measurement
 _FAST_WORKLOADS: Final = (
-    Session.put_small, Session.get_small, Session.put_medium, Session.get_medium, Session.put_large, Session.get_large,
-)  # fmt: skip
+    Session.put_small,
+    Session.get_small,
+    Session.put_medium,
+    Session.get_medium,
+    Session.put_large,
+    Session.get_large,
+)
 
 
 class _System(NamedTuple):

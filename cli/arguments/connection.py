@@ -71,7 +71,10 @@ def _declare_connection_options(
     connection: Annotated[
         str | None,
         _recorded_option(
-            "--connection", "-c", metavar="NAME", group=HEADING,
+            "--connection",
+            "-c",
+            metavar="NAME",
+            group=HEADING,
             help="A saved connection. Default: RAFTFS_CONNECTION or, without RAFTFS_ENDPOINTS, the one chosen with "
             "`raftfs connection use`.",
         ),
@@ -79,7 +82,10 @@ def _declare_connection_options(
     endpoint: Annotated[
         list[str] | None,
         _recorded_option(
-            "--endpoint", "-e", metavar="URL", group=HEADING,
+            "--endpoint",
+            "-e",
+            metavar="URL",
+            group=HEADING,
             help="URL of a frontend or of any node; repeatable. "
             "Default: RAFTFS_ENDPOINTS (comma-separated), or http://127.0.0.1:7400.",
         ),
@@ -87,7 +93,9 @@ def _declare_connection_options(
     token: Annotated[
         str | None,
         _recorded_option(
-            "--token", metavar="TOKEN", group=HEADING,
+            "--token",
+            metavar="TOKEN",
+            group=HEADING,
             help="Access token, or @FILE to read it from a file. Prefer @FILE, because other local users can see "
             "command-line arguments. Default: RAFTFS_TOKEN.",
         ),
@@ -95,28 +103,37 @@ def _declare_connection_options(
     ca: Annotated[
         str | None,
         _recorded_option(
-            "--ca", metavar="FILE", group=HEADING,
+            "--ca",
+            metavar="FILE",
+            group=HEADING,
             help="CA certificate (PEM) for verifying HTTPS servers. Default: RAFTFS_CA, or the system's trusted CAs.",
         ),
     ] = None,
     cert: Annotated[
         str | None,
         _recorded_option(
-            "--cert", metavar="FILE", group=HEADING,
+            "--cert",
+            metavar="FILE",
+            group=HEADING,
             help="Client certificate (PEM). Needed if the server requires mutual TLS. Default: RAFTFS_CERT.",
         ),
     ] = None,
     key: Annotated[
         str | None,
         _recorded_option(
-            "--key", metavar="FILE", group=HEADING,
+            "--key",
+            metavar="FILE",
+            group=HEADING,
             help="Private key (PEM), if it is not in the --cert file. Default: RAFTFS_KEY.",
         ),
     ] = None,
     timeout: Annotated[
         float | None,
         _recorded_option(
-            "--timeout", metavar="SECONDS", group=HEADING, parser=timeout_parser(),
+            "--timeout",
+            metavar="SECONDS",
+            group=HEADING,
+            parser=timeout_parser(),
             help="Timeout, with retries (default 30). Without it, most commands give up after 3 seconds if no server "
             "responds at all.",
         ),
@@ -124,12 +141,13 @@ def _declare_connection_options(
     direct: Annotated[
         bool,
         _recorded_option(
-            "--direct/--no-direct", group=HEADING,
+            "--direct/--no-direct",
+            group=HEADING,
             help="Bypass the frontend when possible. Large transfers and frequent requests then go directly to the "
             "nodes, if those are reachable.",
         ),
     ] = True,
-) -> None: ...  # fmt: skip
+) -> None: ...
 
 
 def _declare_json_option(json: Json = False) -> None: ...
@@ -139,7 +157,8 @@ def _declare_read_options(
     consistency: Annotated[
         ConsistencyLevel,
         _recorded_option(
-            "--consistency", metavar="LEVEL",
+            "--consistency",
+            metavar="LEVEL",
             help="Read consistency: linearizable (sees all completed writes), bounded (at most --max-staleness old) "
             "or stale (any age; works without a quorum).",
         ),
@@ -152,13 +171,13 @@ def _declare_read_options(
     ] = None,
     revision: Annotated[
         str | None,
-        _recorded_option("--revision", metavar="REVISION", help="Read from this revision number or snapshot name.")
+        _recorded_option("--revision", metavar="REVISION", help="Read from this revision number or snapshot name."),
     ] = None,
     at: Annotated[
         str | None,
         _recorded_option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_HELP}."),
     ] = None,
-) -> None: ...  # fmt: skip
+) -> None: ...
 
 
 def with_client_options(command: Callable[..., None]) -> Callable[..., None]:

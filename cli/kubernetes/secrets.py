@@ -22,9 +22,14 @@ _KEY_ID: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}")  # what also fi
 
 
 def build_secrets(
-    folder: Path, release: str, namespace: str, hosts: Sequence[str], s3_keys: Sequence[str],
-    on_create: Callable[[Path], None], fullname: str | None = None,
-) -> dict[str, Any]:  # fmt: skip
+    folder: Path,
+    release: str,
+    namespace: str,
+    hosts: Sequence[str],
+    s3_keys: Sequence[str],
+    on_create: Callable[[Path], None],
+    fullname: str | None = None,
+) -> dict[str, Any]:
     """Return a Kubernetes List of the Secrets. Raises ConfigError and OSError."""
     default_name = release if "raftfs" in release else f"{release}-raftfs"  # as in the chart's _helpers.tpl
     name = fullname or default_name

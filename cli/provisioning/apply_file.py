@@ -171,9 +171,13 @@ class CorsSpec(ConfigModel):
 
     def to_rule(self) -> CorsRule:
         return CorsRule(
-            id=None, origins=self.origins, methods=[*self.methods], headers=self.headers, exposed=self.expose_headers,
+            id=None,
+            origins=self.origins,
+            methods=[*self.methods],
+            headers=self.headers,
+            exposed=self.expose_headers,
             max_age_s=self.max_age_s,
-        )  # fmt: skip
+        )
 
 
 class DirectorySpec(ConfigModel):

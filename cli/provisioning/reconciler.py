@@ -71,9 +71,15 @@ class Reconciler:
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
         steps = (
-            self._create_directory, self._apply_versioning, self._apply_object_lock, self._apply_history_policy,
-            self._apply_bucket_settings, self._apply_quota, self._apply_rules, self._apply_public,
-        )  # fmt: skip
+            self._create_directory,
+            self._apply_versioning,
+            self._apply_object_lock,
+            self._apply_history_policy,
+            self._apply_bucket_settings,
+            self._apply_quota,
+            self._apply_rules,
+            self._apply_public,
+        )
         for directory in sorted(file.directories, key=lambda one: one.path):
             yield from ((directory.path, partial(step, directory)) for step in steps)
         yield from CredentialReconciler(self._client, self._change).steps(file)

@@ -78,10 +78,15 @@ class StoreDirectory:
     def single_node_config(self, listen: str, peer: str, s3_url: str | None = None) -> NodeConfig:
         """The member's addresses are on loopback, so the machine's IP address and host name can change."""
         keys = {
-            "id": "n1", "cluster_id": "raftfs", "data_dir": self.path / "data", "client_listen": listen,
-            "members": [{"id": "n1", "peer": peer, "url": _local_url(listen)}], "insecure": True,
-            "auth": {"root_tokens": [self.load_or_create_root_token()]}, "s3_url": s3_url,
-        }  # fmt: skip
+            "id": "n1",
+            "cluster_id": "raftfs",
+            "data_dir": self.path / "data",
+            "client_listen": listen,
+            "members": [{"id": "n1", "peer": peer, "url": _local_url(listen)}],
+            "insecure": True,
+            "auth": {"root_tokens": [self.load_or_create_root_token()]},
+            "s3_url": s3_url,
+        }
         return NodeConfig.from_keys(keys, ConfigError)
 
     def load_node_config(self, path: Path, s3_url: str | None = None) -> NodeConfig:
@@ -113,9 +118,15 @@ class StandaloneServer:
     reach other members. ``gateway_options`` are passed to ``raftfs s3 run``."""
 
     def __init__(
-        self, directory: StoreDirectory, config: NodeConfig, wanted: ApplyFile, *, key_id: str | None, is_alone: bool,
+        self,
+        directory: StoreDirectory,
+        config: NodeConfig,
+        wanted: ApplyFile,
+        *,
+        key_id: str | None,
+        is_alone: bool,
         gateway_options: Sequence[str],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._directory, self._wanted, self._key_id, self._is_alone = directory, wanted, key_id, is_alone
         self._node, self._gateway_options = Node(config), gateway_options
         url = config.me.url if config.client_tls else _local_url(config.client_address)
@@ -163,9 +174,13 @@ class StandaloneServer:
         environment = {name: value for name, value in raftfs_environment().items() if not name.startswith(hidden)}
         environment["RAFTFS_NODE_DATA_DIR"] = str(self._node.config.data_dir)
         self._gateway = await asyncio.create_subprocess_exec(
-            *raftfs_command(), *arguments, *self._gateway_options, stdin=asyncio.subprocess.PIPE, env=environment,
+            *raftfs_command(),
+            *arguments,
+            *self._gateway_options,
+            stdin=asyncio.subprocess.PIPE,
+            env=environment,
             start_new_session=True,  # Ctrl-C reaches only this process, which then stops both in order
-        )  # fmt: skip
+        )
         log.info("set-up complete; starting the S3 gateway (pid %d)", self._gateway.pid)
         log.info("dashboard: %s/ (the token is in %s)", self._options.endpoints[0], self._directory.token_file)
         code = await self._gateway.wait()

@@ -28,15 +28,21 @@ _ERRORS_BY_CODE: Final[dict[int, tuple[type[Exception], ...]]] = {
     UNKNOWN_OUTCOME: (errors.UnknownOutcome,),
     NOT_FOUND: (FileNotFoundError, errors.Pruned),  # errors.NotFound is a FileNotFoundError, too
     CONFLICT: (
-        errors.PreconditionFailed, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory,
-        errors.DirectoryNotEmpty, errors.Conflict, errors.KeyReused, errors.UpgradeUnfinished,
+        errors.PreconditionFailed,
+        errors.AlreadyExists,
+        errors.NotADirectory,
+        errors.IsADirectory,
+        errors.DirectoryNotEmpty,
+        errors.Conflict,
+        errors.KeyReused,
+        errors.UpgradeUnfinished,
     ),
     UNAVAILABLE: (errors.Unavailable, errors.DeadlineExceeded),
     DENIED: (errors.Unauthorized, errors.Forbidden, errors.ObjectLocked),
     USAGE: (errors.InvalidRequest, errors.ConfigError),
     INCOMPATIBLE_FORMAT: (errors.DataTooNew, errors.DataTooOld),
     CORRUPT_DATA: (errors.CorruptData,),
-}  # fmt: skip
+}
 
 
 def for_error(error: Exception) -> int:

@@ -32,24 +32,44 @@ APPLICATION_SECTIONS = {
 }
 ADMIN_SECTIONS = {
     "Buckets and directory settings": (
-        "buckets", "bucket", "policy", "quotas", "history-policies", "history-policy", "lifecycle", "object-lock",
+        "buckets",
+        "bucket",
+        "policy",
+        "quotas",
+        "history-policies",
+        "history-policy",
+        "lifecycle",
+        "object-lock",
     ),
     "Snapshots and undo": ("snapshots", "snapshot", "changes", "undo"),
     "Tokens and users": (
-        "tokens", "token", "users", "user", "access-policies", "access-policy", "service-accounts", "service-account",
+        "tokens",
+        "token",
+        "users",
+        "user",
+        "access-policies",
+        "access-policy",
+        "service-accounts",
+        "service-account",
     ),
     "Single sign-on": ("bindings", "binding", "people", "person", "rejected-sign-ins"),
     "Cluster": ("cluster",),
     "Replication and backup status": ("follow", "backups"),
     "Health and metadata": ("livez", "readyz", "metrics", "openapi", "page"),
-}  # fmt: skip
+}
 INTERNAL_SECTIONS = {
     "Backups and replicators": (
-        "export", "configuration", "counters", "backups/secrets", "follow/lag", "follow/changes", "follow/withhold",
+        "export",
+        "configuration",
+        "counters",
+        "backups/secrets",
+        "follow/lag",
+        "follow/changes",
+        "follow/withhold",
     ),
     "Gateways": ("token/s3", "local-reads"),
     "Mounts": ("delegations",),
-}  # fmt: skip
+}
 _SECTION_BY_ROUTE = dict.fromkeys(ROUTES_WITH_EXAMPLES, "") | {
     route: title
     for title, routes in (APPLICATION_SECTIONS | ADMIN_SECTIONS | INTERNAL_SECTIONS).items()
@@ -57,13 +77,25 @@ _SECTION_BY_ROUTE = dict.fromkeys(ROUTES_WITH_EXAMPLES, "") | {
 }
 
 _COMMON_QUERY = (
-    *parameters.READ_QUERY, *parameters.WRITE_QUERY, parameters.PARENTS, parameters.RECURSIVE, parameters.LIMIT,
-    parameters.CURSOR, parameters.PUBLIC, parameters.SKIP_PRUNED, *OBJECT_LOCK_QUERY,
-)  # fmt: skip
+    *parameters.READ_QUERY,
+    *parameters.WRITE_QUERY,
+    parameters.PARENTS,
+    parameters.RECURSIVE,
+    parameters.LIMIT,
+    parameters.CURSOR,
+    parameters.PUBLIC,
+    parameters.SKIP_PRUNED,
+    *OBJECT_LOCK_QUERY,
+)
 _COMMON_HEADERS = (
-    parameters.TIMEOUT, parameters.IDEMPOTENCY_KEY, parameters.IF_MATCH, parameters.IF_ABSENT, parameters.DIGEST,
-    parameters.IN_PLACE_WRITE, WANTS_AUTHORS_HEADER,
-)  # fmt: skip
+    parameters.TIMEOUT,
+    parameters.IDEMPOTENCY_KEY,
+    parameters.IF_MATCH,
+    parameters.IF_ABSENT,
+    parameters.DIGEST,
+    parameters.IN_PLACE_WRITE,
+    WANTS_AUTHORS_HEADER,
+)
 
 
 def parts_with_examples() -> dict[str, Callable[[], str]]:

@@ -129,10 +129,20 @@ class AsyncClient(EarlierAsyncNames, FileTransferMixin, Namespaces):
         with progress_reporter(progress, name) as report:
             tally = Tally(report, expected_size if body.size is None else body.size, 1)
             return await self._upload_file(
-                name, body, tally, timeout,
-                if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
-                parents=parents, ack=ack, checksum=checksum, object_lock=object_lock, lease=lease,
-            )  # fmt: skip
+                name,
+                body,
+                tally,
+                timeout,
+                if_absent=if_absent,
+                if_match=if_match,
+                content_type=content_type,
+                metadata=metadata,
+                parents=parents,
+                ack=ack,
+                checksum=checksum,
+                object_lock=object_lock,
+                lease=lease,
+            )
 
     put = extended_method(_put)
 

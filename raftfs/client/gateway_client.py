@@ -435,9 +435,14 @@ class GatewayClient(AsyncClient):
         return next(iter((await self._fetch_json(request, EntryList)).entries), None)
 
     async def list_keys_page(
-        self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",
+        self,
+        path: StorePath,
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        recursive: bool = False,
+        prefix: str = "",
         after: str | None = None,
-    ) -> KeyListingPage:  # fmt: skip
+    ) -> KeyListingPage:
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
         flags = encoding.flag_query_params(recursive=recursive)
         query = {"order": "keys", "limit": str(limit), "prefix": prefix, **flags}
@@ -446,9 +451,14 @@ class GatewayClient(AsyncClient):
         return await self._transport.send(request, _read_key_page)
 
     async def list_versions_page(
-        self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
+        self,
+        path: StorePath,
+        *,
+        limit: int = limits.PAGE_ENTRIES_DEFAULT,
+        prefix: str = "",
+        after: str = "",
         before: StoreRevision | None = None,
-    ) -> VersionList:  # fmt: skip
+    ) -> VersionList:
         """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
         query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flag_query_params(recursive=True)}

@@ -6,9 +6,13 @@ import re
 from typing import Final
 
 _TYPE_DESCRIPTIONS: Final = {
-    "int": "an integer", "float": "a number", "str": "a string", "bool": "a boolean", "array": "a list",
+    "int": "an integer",
+    "float": "a number",
+    "str": "a string",
+    "bool": "a boolean",
+    "array": "a list",
     "object": "an object",
-}  # fmt: skip
+}
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:

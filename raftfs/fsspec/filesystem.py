@@ -358,9 +358,16 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return found if detail else [info["name"] for info in found]
 
     async def _walk(
-        self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit",
-        revision: StoreRevision | None = None, detail: bool = False, at: Moment | None = None, **options: Any,
-    ) -> AsyncIterator[Any]:  # fmt: skip
+        self,
+        path: str,
+        maxdepth: int | None = None,
+        topdown: bool = True,
+        on_error: Any = "omit",
+        revision: StoreRevision | None = None,
+        detail: bool = False,
+        at: Moment | None = None,
+        **options: Any,
+    ) -> AsyncIterator[Any]:
         """Walk the tree at one revision. Unlike in fsspec, only "not found" errors may be suppressed."""
         if maxdepth is not None and maxdepth < 1:
             raise ValueError("maxdepth must be at least 1")
@@ -405,10 +412,18 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
                 yield sync(self.loop, steps.__anext__)
 
     async def _find(
-        self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, prefix: str = "",
-        revision: StoreRevision | None = None, matching: str | None = None, at: Moment | None = None,
-        on_error: Any = "omit", **options: Any,
-    ) -> dict[str, Any] | list[str]:  # fmt: skip
+        self,
+        path: str,
+        maxdepth: int | None = None,
+        withdirs: bool = False,
+        detail: bool = False,
+        prefix: str = "",
+        revision: StoreRevision | None = None,
+        matching: str | None = None,
+        at: Moment | None = None,
+        on_error: Any = "omit",
+        **options: Any,
+    ) -> dict[str, Any] | list[str]:
         """Find entries as fsspec does, but at one revision and with few requests, regardless of the number of
         directories. Entries whose full paths do not match the pattern ``matching`` may be omitted."""
         if maxdepth is not None and maxdepth < 1:
@@ -475,9 +490,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return await super(RaftfsFileSystem, view)._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
     async def _cat_file(
-        self, path: str, start: int | None = None, end: int | None = None, revision: StoreRevision | None = None,
-        at: Moment | None = None, **options: Any,
-    ) -> bytes:  # fmt: skip
+        self,
+        path: str,
+        start: int | None = None,
+        end: int | None = None,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        **options: Any,
+    ) -> bytes:
         """Return the bytes of a file. ``start`` and ``end`` are as in a slice: negative ones count from the end."""
         path = self._strip_protocol(path)
         read = await self._read_options(options | {"revision": revision, "at": at})
@@ -493,9 +513,14 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return b""
 
     async def _get_file(
-        self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK,
-        revision: StoreRevision | None = None, at: Moment | None = None, **options: Any,
-    ) -> None:  # fmt: skip
+        self,
+        rpath: str,
+        lpath: str | IO[bytes],
+        callback: Callback = DEFAULT_CALLBACK,
+        revision: StoreRevision | None = None,
+        at: Moment | None = None,
+        **options: Any,
+    ) -> None:
         path = self._strip_protocol(rpath)
         read = await self._read_options(options | {"revision": revision, "at": at})
         if isinstance(lpath, (str, os.PathLike)):

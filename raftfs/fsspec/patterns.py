@@ -66,18 +66,28 @@ class LiteralPathFileSystem(AsyncFileSystem):
         return await super()._glob(pattern, maxdepth, **options)
 
     async def _copy(
-        self, path1: Any, path2: Any, recursive: bool = False, on_error: str | None = None,
-        maxdepth: int | None = None, **options: Any,
-    ) -> None:  # fmt: skip
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        on_error: str | None = None,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
         if isinstance(path2, str) and await self._exists_and_looks_like_glob(path1):
             found = await self._expand_literal_path(path1, recursive, maxdepth)
             path1, path2 = found, _destination_paths(path1, found, path2, await self._isdir(path2))
         await super()._copy(path1, path2, recursive, on_error, maxdepth, **options)
 
     async def _get(
-        self, rpath: Any, lpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
-        maxdepth: int | None = None, **options: Any,
-    ) -> Any:  # fmt: skip
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> Any:
         for one in lpath if isinstance(lpath, list) else [lpath]:
             remote_spellings.require_local_destination(one)  # before fsspec makes it absolute
         if recursive and maxdepth is None and isinstance(rpath, str) and not isinstance(lpath, list):
@@ -112,9 +122,15 @@ class LiteralPathFileSystem(AsyncFileSystem):
         return [one for one in found if not await self._isdir(one)]
 
     async def _put(
-        self, lpath: Any, rpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
-        batch_size: int | None = None, maxdepth: int | None = None, **options: Any,
-    ) -> Any:  # fmt: skip
+        self,
+        lpath: Any,
+        rpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        batch_size: int | None = None,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> Any:
         if isinstance(lpath, str) and isinstance(rpath, str) and os.path.lexists(make_path_posix(lpath)):
             name = LocalFileSystem._strip_protocol(lpath)
             below = LocalFileSystem().find(name, maxdepth, withdirs=True) if recursive else []

@@ -73,10 +73,19 @@ _CHECKED_AS: Final = {
     "PutObjectVersionTagging": "PutObjectTagging",
 }
 """S3 action → the one that its operation needs instead. Allowing it has no effect, and denying it denies the other."""
-_WITHOUT_EFFECT: Final = frozenset({
-    "DeleteBucketWebsite", "GetObjectVersionForReplication", "HeadBucket", "ListenNotification", "ReplicateDelete",
-    "ReplicateObject", "ReplicateTags", "ResetBucketReplicationState", "RestoreObject",
-})  # fmt: skip
+_WITHOUT_EFFECT: Final = frozenset(
+    {
+        "DeleteBucketWebsite",
+        "GetObjectVersionForReplication",
+        "HeadBucket",
+        "ListenNotification",
+        "ReplicateDelete",
+        "ReplicateObject",
+        "ReplicateTags",
+        "ResetBucketReplicationState",
+        "RestoreObject",
+    }
+)
 """Actions whose operations do not exist in raftfs, or are also allowed by another action."""
 _KNOWN: Final = frozenset({*S3_ACTIONS, *ADMINISTRATOR_ONLY, FORCE_DELETE, *_CHECKED_AS, *_WITHOUT_EFFECT})
 _DEPENDENT_ON_MINIO: Final = frozenset({"DeleteObjectVersion", "GetObjectAttributes"})

@@ -18,10 +18,20 @@ P = ParamSpec("P")
 Model = TypeVar("Model", bound=BaseModel)
 
 _TYPE_DESCRIPTIONS: Final = {
-    "int": "an integer", "float": "a number", "finite": "a finite number", "bool": "true or false",
-    "string": "a string", "bytes": "a string", "path": "a path", "list": "a list", "tuple": "a list", "set": "a list",
-    "dict": "an object (in TOML, a table)", "model": "an object (in TOML, a table)", "none": "null",
-}  # fmt: skip
+    "int": "an integer",
+    "float": "a number",
+    "finite": "a finite number",
+    "bool": "true or false",
+    "string": "a string",
+    "bytes": "a string",
+    "path": "a path",
+    "list": "a list",
+    "tuple": "a list",
+    "set": "a list",
+    "dict": "an object (in TOML, a table)",
+    "model": "an object (in TOML, a table)",
+    "none": "null",
+}
 """Describes the expected value, keyed by the first word of a pydantic error type such as ``int_parsing``."""
 _BOUND_DESCRIPTIONS: Final = {"gt": "greater than", "ge": "at least", "lt": "less than", "le": "at most"}
 _PATTERN_DESCRIPTIONS: Final = {

@@ -183,9 +183,11 @@ class LocalCluster:
         if not self._layout.s3:
             return {}
         found = {
-            "AWS_ENDPOINT_URL": self._layout.s3_url, "AWS_ACCESS_KEY_ID": _S3_KEY_NAME,
-            "AWS_SECRET_ACCESS_KEY": self._layout.s3_secret_file.read_text(), "AWS_REGION": "us-east-1",
-        }  # fmt: skip
+            "AWS_ENDPOINT_URL": self._layout.s3_url,
+            "AWS_ACCESS_KEY_ID": _S3_KEY_NAME,
+            "AWS_SECRET_ACCESS_KEY": self._layout.s3_secret_file.read_text(),
+            "AWS_REGION": "us-east-1",
+        }
         return found if self.ca is None else {**found, "AWS_CA_BUNDLE": str(self.ca)}
 
     def url_of(self, name: str) -> str:

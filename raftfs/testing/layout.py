@@ -250,9 +250,16 @@ class ClusterLayout:
 
     @classmethod
     def load_or_create(
-        cls, directory: Path, nodes: int | None, port: int | None, options: dict[str, Any], tls: bool | None = None,
-        auth: bool | None = None, s3: bool | None = None, workers: int | None = None,
-    ) -> ClusterLayout:  # fmt: skip
+        cls,
+        directory: Path,
+        nodes: int | None,
+        port: int | None,
+        options: dict[str, Any],
+        tls: bool | None = None,
+        auth: bool | None = None,
+        s3: bool | None = None,
+        workers: int | None = None,
+    ) -> ClusterLayout:
         """Return the directory's layout with the given arguments applied, or a new layout if it has no cluster yet.
 
         None keeps the stored value; a new cluster defaults to 3 nodes and free ports. Raise ConfigError for changes
@@ -265,9 +272,15 @@ class ClusterLayout:
         if not cls.exists(directory):
             nodes = 3 if nodes is None else nodes
             return cls(
-                directory.resolve(), nodes, port or free_block(), options=options, tls=bool(tls), auth=bool(auth),
-                s3=bool(s3), workers=workers,
-            )  # fmt: skip
+                directory.resolve(),
+                nodes,
+                port or free_block(),
+                options=options,
+                tls=bool(tls),
+                auth=bool(auth),
+                s3=bool(s3),
+                workers=workers,
+            )
         old = cls.load(directory)
         if nodes not in (None, old.nodes):
             raise ConfigError(

@@ -56,9 +56,12 @@ def test_unreachable_default_endpoint_suggests_dev_up(monkeypatch: pytest.Monkey
     as_root = ["--map-root-user"] if os.geteuid() else []  # a chroot has no user namespaces
     words = ["unshare", *as_root, "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh"]
     done = subprocess.run(
-        [*words, *raftfs_command(), "--timeout", "0.5", "ls"], capture_output=True, text=True, check=False,
+        [*words, *raftfs_command(), "--timeout", "0.5", "ls"],
+        capture_output=True,
+        text=True,
+        check=False,
         env={name: value for name, value in os.environ.items() if name != "RAFTFS_ENDPOINTS"},
-    )  # fmt: skip
+    )
     assert done.returncode == exit_codes.UNAVAILABLE
     assert "`raftfs dev up` starts a cluster on this machine" in done.stderr
 
@@ -81,8 +84,11 @@ def _walk_commands(group: Any, *above: str) -> Iterator[tuple[list[str], Any]]:
 def test_global_options_are_also_accepted_after_every_command() -> None:
     program = typer.main.get_group(app)
     global_options = {name for option in program.params for name in option.opts} - {
-        "--version", "-V", "--install-completion", "--show-completion",
-    }  # fmt: skip
+        "--version",
+        "-V",
+        "--install-completion",
+        "--show-completion",
+    }
     assert {"--json", "-e", "--token", "--ca", "--direct"} <= global_options
     for words, command in _walk_commands(program):
         names = [name for option in command.params for name in option.opts]

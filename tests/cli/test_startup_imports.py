@@ -23,8 +23,17 @@ SLOW_IMPORTS = {
 """Dependencies, raftfs packages and slow standard modules. Each test lists the ones that its process needs."""
 
 CLIENT_IMPORTS = {
-    "aiohttp", "asyncio", "dataclasses", "inspect", "msgspec", "multidict", "pydantic", "raftfs.models", "ssl", "yarl",
-}  # fmt: skip
+    "aiohttp",
+    "asyncio",
+    "dataclasses",
+    "inspect",
+    "msgspec",
+    "multidict",
+    "pydantic",
+    "raftfs.models",
+    "ssl",
+    "yarl",
+}
 
 
 def slow_imports_of(code: str, *arguments: str) -> set[str]:
@@ -32,8 +41,11 @@ def slow_imports_of(code: str, *arguments: str) -> set[str]:
     report = "import atexit, sys; atexit.register(lambda: print('loaded', *sys.modules, file=sys.stderr))"
     done = subprocess.run(
         [sys.executable, "-c", f"{report}; {code}", *arguments],
-        stdin=subprocess.DEVNULL, capture_output=True, text=True, check=True,
-    )  # fmt: skip
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     last = done.stderr.splitlines()[-1].split()
     assert last[0] == "loaded"
     return SLOW_IMPORTS & set(last)
@@ -77,12 +89,22 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
     config = {"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]}
     config["reserve_bytes"] = SMALL_RESERVE_BYTES
     assert SLOW_IMPORTS - slow_imports_of_server(tmp_path, "node", config) == {
-        "raftfs.copying.backup", "raftfs.client.doctor", "raftfs.testing", "rich", "tomli_w", "typer",
-    }  # fmt: skip
+        "raftfs.copying.backup",
+        "raftfs.client.doctor",
+        "raftfs.testing",
+        "rich",
+        "tomli_w",
+        "typer",
+    }
 
 
 def test_frontend_imports_only_what_it_needs(tmp_path: Path) -> None:
     config = {"listen": f"127.0.0.1:{free_ports(1)[0]}", "nodes": ["http://127.0.0.1:1"]}
     assert slow_imports_of_server(tmp_path, "frontend", config) == {
-        *CLIENT_IMPORTS, "prometheus_client", "raftfs.config", "raftfs.common.http", "raftfs.server.frontend", "uvloop",
-    }  # fmt: skip
+        *CLIENT_IMPORTS,
+        "prometheus_client",
+        "raftfs.config",
+        "raftfs.common.http",
+        "raftfs.server.frontend",
+        "uvloop",
+    }

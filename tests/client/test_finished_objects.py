@@ -186,10 +186,20 @@ async def test_closed_client(server_url: str, tmp_path: Path, kind: Any) -> None
     client = kind(server_url)
     await run_to_its_first_result(client.close())
     values = {
-        "data": b"a", "local": tmp_path, "put.local": __file__, "parts": [b"a"], "revision": 1, "token": 1,
-        "grants": ["reader:/"], "asked": Transaction(), "at": "1h", "rules": [], "tags": {}, "origins": [],
+        "data": b"a",
+        "local": tmp_path,
+        "put.local": __file__,
+        "parts": [b"a"],
+        "revision": 1,
+        "token": 1,
+        "grants": ["reader:/"],
+        "asked": Transaction(),
+        "at": "1h",
+        "rules": [],
+        "tags": {},
+        "origins": [],
         "target": "/other",
-    }  # fmt: skip
+    }
     internal = ("let_go", "fetch_files", "send_files")
     closed = set()
     for name, call in public_calls(client, values, without=("close", "from_options", *internal)):

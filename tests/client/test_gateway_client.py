@@ -147,9 +147,10 @@ async def download_via_gateway(fs: GatewayClient) -> int:
     """Download the file through a gateway, and return the number of bytes that the kernel relayed."""
     gateway = RelayGateway(fs)
     async with (
-        HttpServer(gateway, "127.0.0.1:0", grace_s=0.1) as server, aiohttp.ClientSession() as http,
+        HttpServer(gateway, "127.0.0.1:0", grace_s=0.1) as server,
+        aiohttp.ClientSession() as http,
         http.get(f"{server.url}/v1/files/f") as response,
-    ):  # fmt: skip
+    ):
         assert await response.read() == BIG
     return gateway.relayed_bytes
 

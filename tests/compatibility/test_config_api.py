@@ -15,9 +15,14 @@ from raftfs.config import ClientTLS, FrontendConfig, MemberConfig, NodeConfig, R
 
 MEMBER: dict[str, Any] = {"id": "n1", "peer": "127.0.0.1:7501", "url": "https://127.0.0.1:7401"}
 KEYS: dict[str, Any] = {
-    "id": "n1", "cluster_id": "c", "data_dir": "d", "members": [MEMBER], "times": {"heartbeat_ms": "60"},
-    "client_tls": {"cert": "c", "key": "k", "ca": "a"}, "auth": {"root_tokens": [64 * "a"]},
-}  # fmt: skip
+    "id": "n1",
+    "cluster_id": "c",
+    "data_dir": "d",
+    "members": [MEMBER],
+    "times": {"heartbeat_ms": "60"},
+    "client_tls": {"cert": "c", "key": "k", "ca": "a"},
+    "auth": {"root_tokens": [64 * "a"]},
+}
 NAMES = """
     AuthConfig ClientTLS ConfigError FrontendConfig FrontendSettings FrontendTLS LogLevel MemberConfig NodeConfig
     NodeSettings NodesTLS PeerTLS PublicConfig PublicSettings RaftTimes in_the_clear is_loopback split_address

@@ -94,9 +94,13 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     parser.add_argument("--cleanup", action="store_true", help="remove what runs that died have left behind, and end")
     parser.add_argument(
-        "--only", nargs="+", default=[], choices=[step.name for step in STEPS], metavar="PHASE",
+        "--only",
+        nargs="+",
+        default=[],
+        choices=[step.name for step in STEPS],
+        metavar="PHASE",
         help=f"only these, and what they need, to try them out; of {' '.join(step.name for step in STEPS)}",
-    )  # fmt: skip
+    )
     return parser
 
 

@@ -24,6 +24,10 @@ def start_playbook(folder: Path, playbook: str, *options: str) -> subprocess.Pop
     own = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
     return subprocess.Popen(
         [program, "--inventory", "hosts.yml", str(DEPLOY / playbook), *options],
-        cwd=folder, env=own | {"ANSIBLE_HOME": str(folder / "ansible"), "ANSIBLE_NOCOLOR": "1"},
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-    )  # fmt: skip
+        cwd=folder,
+        env=own | {"ANSIBLE_HOME": str(folder / "ansible"), "ANSIBLE_NOCOLOR": "1"},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )

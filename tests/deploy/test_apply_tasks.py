@@ -29,9 +29,12 @@ def play(folder: Path, cluster: LocalCluster, *options: str, **variables: object
     tasks = [{"include_role": {"name": "raftfs", "tasks_from": name}} for name in ("apply_ready", "apply")]
     (folder / "play.yml").write_text(yaml.safe_dump([{"hosts": "all", "gather_facts": False, "tasks": tasks}]))
     given = {
-        "raftfs_command": str(Path(sys.executable).with_name("raftfs")), "raftfs_wheel": str(ROOT),
-        "raftfs_urls": [cluster.url], "raftfs_insecure": True, "raftfs_status": {"quorum": True},
-    }  # fmt: skip
+        "raftfs_command": str(Path(sys.executable).with_name("raftfs")),
+        "raftfs_wheel": str(ROOT),
+        "raftfs_urls": [cluster.url],
+        "raftfs_insecure": True,
+        "raftfs_status": {"quorum": True},
+    }
     (folder / "variables.json").write_text(json.dumps(given | APPLY_VARIABLES | variables))
     process = start_playbook(folder, str(folder / "play.yml"), "-vvvv", "--diff", "-e", "@variables.json", *options)
     output, _ = process.communicate(timeout=300)

@@ -203,9 +203,12 @@ def test_standby_has_its_own_options_and_tokens_are_passed_as_files() -> None:
 
 
 REPLICATOR = {
-    "urls": ["https://192.0.2.11:7401"], "own": ["https://192.0.2.31:7401"], "files": {"ca": __file__},
-    "paths": ["/"], "options": ["--rate=08:00-18:00=5M", "--with=tokens"],
-}  # fmt: skip
+    "urls": ["https://192.0.2.11:7401"],
+    "own": ["https://192.0.2.31:7401"],
+    "files": {"ca": __file__},
+    "paths": ["/"],
+    "options": ["--rate=08:00-18:00=5M", "--with=tokens"],
+}
 
 
 @pytest.mark.parametrize(

@@ -55,9 +55,14 @@ def node_with_tls(folder: Path) -> NodeConfig:
     files = {"cert": cert, "key": cert.with_suffix(".key"), "ca": folder / "ca.crt"}
     member = MemberConfig(id="n1", peer=free_address(), url=f"https://{free_address()}")
     return NodeConfig(
-        id="n1", cluster_id="c", data_dir=folder / "data", reserve_bytes=SMALL_RESERVE_BYTES, members=[member],
-        peer_tls=PeerTLS(**files), client_tls=ClientTLS(**files),
-    )  # fmt: skip
+        id="n1",
+        cluster_id="c",
+        data_dir=folder / "data",
+        reserve_bytes=SMALL_RESERVE_BYTES,
+        members=[member],
+        peer_tls=PeerTLS(**files),
+        client_tls=ClientTLS(**files),
+    )
 
 
 async def test_node_exports_every_metric_that_rules_and_dashboard_use(tmp_path: Path) -> None:
@@ -124,34 +129,47 @@ def test_promtool_accepts_the_queries_of_the_dashboard(tmp_path: Path) -> None:
 
 
 HEALTHY = {
-    'up{job="raftfs-nodes",instance="1"}': "1", 'up{job="raftfs-nodes",instance="2"}': "1",
-    'up{job="raftfs-frontends",instance="f"}': "1", 'up{job="raftfs-gateways",instance="g"}': "1",
+    'up{job="raftfs-nodes",instance="1"}': "1",
+    'up{job="raftfs-nodes",instance="2"}': "1",
+    'up{job="raftfs-frontends",instance="f"}': "1",
+    'up{job="raftfs-gateways",instance="g"}': "1",
     'raftfs_worker_restarts_total{instance="g"}': "0x10 1x140",
-    'raftfs_raft_is_leader{instance="1"}': "1", 'raftfs_raft_is_leader{instance="2"}': "0",
-    'raftfs_raft_has_quorum{instance="1"}': "1", 'raftfs_raft_has_quorum{instance="2"}': "1",
+    'raftfs_raft_is_leader{instance="1"}': "1",
+    'raftfs_raft_is_leader{instance="2"}': "0",
+    'raftfs_raft_has_quorum{instance="1"}': "1",
+    'raftfs_raft_has_quorum{instance="2"}': "1",
     'raftfs_member_reachable{instance="1",member="n2"}': "1",
     'raftfs_member_lag_entries{instance="1",member="n2"}': "3",
     'raftfs_member_missing_bytes{instance="1",member="n2"}': "0",
     'raftfs_member_damaged_contents{instance="1",member="n2"}': "0",
-    'raftfs_member_lost_chunks{instance="1",member="n2"}': "0", 'raftfs_slots_short{instance="1"}': "0",
+    'raftfs_member_lost_chunks{instance="1",member="n2"}': "0",
+    'raftfs_slots_short{instance="1"}': "0",
     'raftfs_member_state_differs{instance="1",member="n2"}': "0",
-    'raftfs_member_clock_ahead_seconds{instance="1",member="n2"}': "-2", 'raftfs_time_ahead_seconds{instance="1"}': "0",
-    'raftfs_snapshot_overdue_seconds{instance="1"}': "0", 'raftfs_setting{instance="1",name="snapshot_locked"}': "1",
+    'raftfs_member_clock_ahead_seconds{instance="1",member="n2"}': "-2",
+    'raftfs_time_ahead_seconds{instance="1"}': "0",
+    'raftfs_snapshot_overdue_seconds{instance="1"}': "0",
+    'raftfs_setting{instance="1",name="snapshot_locked"}': "1",
     'raftfs_chunks_damaged_total{instance="1"}': "0",
     'raftfs_check_ok{instance="2",check="lag"}': "1",
-    'raftfs_disk_free_bytes{instance="1"}': "5e9", 'raftfs_disk_size_bytes{instance="1"}': "1e10",
+    'raftfs_disk_free_bytes{instance="1"}': "5e9",
+    'raftfs_disk_size_bytes{instance="1"}': "1e10",
     'raftfs_scrub_finished_seconds{instance="1"}': str(-31 * 86400),
-    'raftfs_lifecycle_overdue_seconds{instance="1"}': "0", 'raftfs_lifecycle_overdue_seconds{instance="2"}': "900",
+    'raftfs_lifecycle_overdue_seconds{instance="1"}': "0",
+    'raftfs_lifecycle_overdue_seconds{instance="2"}': "900",
     'raftfs_scrub_damages_total{instance="1"}': "1",
     'raftfs_member_cloned{instance="1",member="n2"}': "0",
     'raftfs_member_storage_fault{instance="1",member="n2"}': "0",
     'raftfs_rollback_timestamp_seconds{instance="1"}': "60",
     'raftfs_disk_full{instance="1"}': "0",
     'raftfs_histories_at_risk{instance="1"}': "0",
-    'raftfs_is_witness{instance="1"}': "0", 'raftfs_is_witness{instance="w"}': "1",  # small, but not in use
-    'raftfs_witness_standing_in{instance="w"}': "0", 'raftfs_witness_outage_seconds{instance="w"}': "600",
-    'raftfs_witness_free_bytes{instance="w"}': "1e9", 'raftfs_disk_full{instance="w"}': "0",
-    'raftfs_disk_free_bytes{instance="w"}': "6e9", 'raftfs_disk_size_bytes{instance="w"}': "1e11",
+    'raftfs_is_witness{instance="1"}': "0",
+    'raftfs_is_witness{instance="w"}': "1",  # small, but not in use
+    'raftfs_witness_standing_in{instance="w"}': "0",
+    'raftfs_witness_outage_seconds{instance="w"}': "600",
+    'raftfs_witness_free_bytes{instance="w"}': "1e9",
+    'raftfs_disk_full{instance="w"}': "0",
+    'raftfs_disk_free_bytes{instance="w"}': "6e9",
+    'raftfs_disk_size_bytes{instance="w"}': "1e11",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="+Inf"}': "0+100x150",
@@ -171,7 +189,7 @@ HEALTHY = {
     'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "0",
     'node_systemd_unit_state{instance="b",name="other.service",state="failed"}': "1",
     'node_systemd_timer_last_trigger_seconds{instance="b",name="raftfs-backup.timer"}': "0",
-}  # fmt: skip
+}
 """The series of a healthy cluster, without their ``cluster`` label."""
 
 UNHEALTHY = {

@@ -103,8 +103,13 @@ def play(
     environment = os.environ | {"ANSIBLE_CONFIG": str(DEPLOY / "ansible.cfg"), "ANSIBLE_HOME": str(folder / "ansible")}
     done = subprocess.run(
         [program, "--inventory", "hosts.yml", "play.yml"],
-        cwd=folder, env=environment, capture_output=True, text=True, timeout=300, check=False,
-    )  # fmt: skip
+        cwd=folder,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     return done.stdout + done.stderr
 
 

@@ -24,9 +24,10 @@ def play(folder: Path, cluster: LocalCluster, *options: str, **values: object) -
         if not (folder / name).exists():
             (folder / name).symlink_to(DEPLOY / name)
     given = {
-        "raftfs_command": str(Path(sys.executable).with_name("raftfs")), "raftfs_urls": [cluster.url],
+        "raftfs_command": str(Path(sys.executable).with_name("raftfs")),
+        "raftfs_urls": [cluster.url],
         "raftfs_insecure": True,
-    }  # fmt: skip
+    }
     tasks = [{"include_role": {"name": "raftfs", "tasks_from": "witness"}, "vars": given}]
     (folder / "play.yml").write_text(yaml.safe_dump([{"hosts": "all", "gather_facts": False, "tasks": tasks}]))
     process = start_playbook(folder, str(folder / "play.yml"), *options)

@@ -40,9 +40,12 @@ def project(raftfs_client: Client) -> Iterator[None]:
     if not settings.configured:
         database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
         settings.configure(
-            INSTALLED_APPS=["django.contrib.staticfiles"], DATABASES={"default": database}, LOGGING_CONFIG=None,
-            STATIC_URL="/static/", TIME_ZONE=None,
-        )  # fmt: skip
+            INSTALLED_APPS=["django.contrib.staticfiles"],
+            DATABASES={"default": database},
+            LOGGING_CONFIG=None,
+            STATIC_URL="/static/",
+            TIME_ZONE=None,
+        )
         django.setup()
     manual = (ROOT / "docs/how-to/django.md").read_text(encoding="utf-8")
     (block,) = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)

@@ -51,9 +51,14 @@ def test_documented_fstab_line_mounts_the_store(folder: Path) -> None:
         line = [f"{cluster.url}:/team", str(folder / "shown"), kind, options, *rest]
         (folder / "fstab").write_text(" ".join(line) + "\n")
         done = subprocess.run(
-            ["unshare", "--mount", "sh", "-c", MOUNT_AS_AT_BOOT], cwd=folder, capture_output=True, text=True,
-            env=os.environ | {"PROGRAMS": str(Path(sys.executable).parent)}, timeout=120, check=False,
-        )  # fmt: skip
+            ["unshare", "--mount", "sh", "-c", MOUNT_AS_AT_BOOT],
+            cwd=folder,
+            capture_output=True,
+            text=True,
+            env=os.environ | {"PROGRAMS": str(Path(sys.executable).parent)},
+            timeout=120,
+            check=False,
+        )
     assert done.returncode == 0, done.stderr
     assert re.fullmatch(r"fuse\.raftfs\s+rw,nosuid,nodev\S+\nread as at boot", done.stdout), done.stdout
 

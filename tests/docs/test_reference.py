@@ -49,10 +49,16 @@ def test_generated_parts_of_the_documentation_are_up_to_date() -> None:
 
 def test_limits_are_formatted_in_the_unit_of_their_name() -> None:
     shown = {
-        "CHUNK_BYTES": "4 MiB", "FAILOVER_S": "0.1 s", "CLOCK_WRONG_MS": "10 s", "EVENT_AGE_MS_MAX": "7 d",
-        "SCRUB_PERIOD_DAYS_DEFAULT": "30 d", "SCRUB_MB_PER_S_DEFAULT": "20 MB/s",
-        "REQUESTS_PER_S_MAX": "1,000,000 a second", "DOCTOR_DISK_FREE_PERCENTS_MIN": "15 %", "MEMBERS_MAX": "9",
-    }  # fmt: skip
+        "CHUNK_BYTES": "4 MiB",
+        "FAILOVER_S": "0.1 s",
+        "CLOCK_WRONG_MS": "10 s",
+        "EVENT_AGE_MS_MAX": "7 d",
+        "SCRUB_PERIOD_DAYS_DEFAULT": "30 d",
+        "SCRUB_MB_PER_S_DEFAULT": "20 MB/s",
+        "REQUESTS_PER_S_MAX": "1,000,000 a second",
+        "DOCTOR_DISK_FREE_PERCENTS_MIN": "15 %",
+        "MEMBERS_MAX": "9",
+    }
     assert {name: format_limit(name, getattr(limits, name)) for name in shown} == shown
 
 
@@ -70,14 +76,18 @@ def test_each_public_name_is_in_the_python_reference() -> None:
 UNEXPORTED_TYPES = {
     BinaryReader,  # protocols, which any binary file satisfies
     BinaryWriter,
-
-    Body, SeekableBody,  # internal wrappers of the data that is passed to calls
+    Body,
+    SeekableBody,  # internal wrappers of the data that is passed to calls
     raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors
     Configured,  # the base of both clients
     Opening,  # only for `async with`
-    BucketChanges, OpenOptions,  # only for keyword arguments
-    BinaryMode, ReadWriteMode, ReadWriteTextMode, TextMode,  # the modes of Python's open
-}  # fmt: skip
+    BucketChanges,
+    OpenOptions,  # only for keyword arguments
+    BinaryMode,
+    ReadWriteMode,
+    ReadWriteTextMode,
+    TextMode,  # the modes of Python's open
+}
 
 
 def types_in_annotation(annotation: Any) -> Iterator[Any]:

@@ -56,9 +56,23 @@ def test_find_du_glob_and_walk_match_the_local_filesystem(
         assert ours == theirs, path
         assert fs.du(folder + path, maxdepth=depth) == local.du(f"{tmp_path}{path}", maxdepth=depth)
     for pattern in (
-        "*", "*.csv", "*/*.csv", "**/*.csv", "x/**", "x*", "?.csv", "[ab].*", "x/y/d.csv", "none/*", "*/",
-        "**/y/**", "[!a]*", "*/[x-z]/*.c[!x]v", "[]a]*", "**",
-    ):  # fmt: skip
+        "*",
+        "*.csv",
+        "*/*.csv",
+        "**/*.csv",
+        "x/**",
+        "x*",
+        "?.csv",
+        "[ab].*",
+        "x/y/d.csv",
+        "none/*",
+        "*/",
+        "**/y/**",
+        "[!a]*",
+        "*/[x-z]/*.c[!x]v",
+        "[]a]*",
+        "**",
+    ):
         ours, theirs = (
             below(top, one.glob(f"{top}/{pattern}")) for one, top in ((fs, folder), (local, tmp_path.as_posix()))
         )
@@ -143,9 +157,14 @@ def test_existing_local_path_with_glob_characters_is_taken_literally(
     fs.put("*.csv", f"{folder}/pattern/")
     sent = {path.removeprefix(folder): fs.read_text(path) for path in fs.find(folder)}
     assert sent == {
-        "/one": "in[1].csv", "/in[1].csv": "in[1].csv", "/list/in[1].csv": "in[1].csv", "/list/in1.csv": "in1.csv",
-        "/tree/deep": "in?/deep", "/pattern/in[1].csv": "in[1].csv", "/pattern/in1.csv": "in1.csv",
-    }  # fmt: skip
+        "/one": "in[1].csv",
+        "/in[1].csv": "in[1].csv",
+        "/list/in[1].csv": "in[1].csv",
+        "/list/in1.csv": "in1.csv",
+        "/tree/deep": "in?/deep",
+        "/pattern/in[1].csv": "in[1].csv",
+        "/pattern/in1.csv": "in1.csv",
+    }
 
 
 def test_glob_takes_existing_directories_before_the_wildcard_literally(
@@ -227,8 +246,10 @@ def test_transaction_applies_all_changes_atomically_or_none(fs: RaftfsFileSystem
                 raise ZeroDivisionError
 
     for then, error in (
-        ("fail", ZeroDivisionError), ("forget to close", ValueError), ("find it there", FileExistsError),
-    ):  # fmt: skip
+        ("fail", ZeroDivisionError),
+        ("forget to close", ValueError),
+        ("find it there", FileExistsError),
+    ):
         with pytest.raises(error):
             change(then=then)
         assert fs.find(folder) == done

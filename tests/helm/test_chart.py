@@ -138,9 +138,12 @@ def test_values_keep_their_types(rendered: dict[str, Objects], tmp_path: Path) -
 def test_commands_parse(objects: Objects) -> None:
     program = typer.Typer()
     groups = {
-        "node": node_and_frontend.node_app, "frontend": node_and_frontend.frontend_app, "s3": s3.app,
-        "webdav": webdav.app, "kubernetes": kubernetes.app,
-    }  # fmt: skip
+        "node": node_and_frontend.node_app,
+        "frontend": node_and_frontend.frontend_app,
+        "s3": s3.app,
+        "webdav": webdav.app,
+        "kubernetes": kubernetes.app,
+    }
     for name, group in groups.items():
         program.add_typer(group, name=name)
     root: Any = typer.main.get_command(program)

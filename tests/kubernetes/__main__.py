@@ -131,9 +131,13 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--seed", type=int, default=secrets.randbelow(2**31), help="for the clients; default: random")
     parser.add_argument(
-        "--only", nargs="+", default=[], choices=names, metavar="PHASE",
+        "--only",
+        nargs="+",
+        default=[],
+        choices=names,
+        metavar="PHASE",
         help=f"run only these phases and their prerequisites: {' '.join(names)}",
-    )  # fmt: skip
+    )
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)  # this program again, in Kubernetes' namespaces
     return parser
 

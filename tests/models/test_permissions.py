@@ -19,9 +19,10 @@ _LISTS = [list(pair) for pair in itertools.combinations_with_replacement(_GRANTS
 
 def _allowed(grants: Sequence[GrantLike]) -> set[tuple[str, str]]:
     return {
-        (action, path) for path in ("/", "/a", "/ab", "/a/c", "/a/b", "/a/b/c")
+        (action, path)
+        for path in ("/", "/a", "/ab", "/a/c", "/a/b", "/a/b/c")
         for action in permissions.actions_at(grants, path)
-    }  # fmt: skip
+    }
 
 
 def test_covering_merging_and_intersecting_agree_with_what_grants_allow() -> None:

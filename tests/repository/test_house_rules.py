@@ -247,9 +247,16 @@ EXEMPT_CONSTANTS = {
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
     "machine": {
-        "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",
-        "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
-        "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
+        "STATE_ENTRY_CALM_BYTES",
+        "STATE_WAL_CALM_BYTES",
+        "STATE_WAL_BYTES",
+        "STATE_HASH_ENTRIES",
+        "STATE_HASHES_MAX",
+        "RECLAIM_FREE_PARTS",
+        "RECLAIM_STEP_BYTES",
+        "RECLAIM_STEP_ROWS",
+        "STATE_TRANSACTION_BYTES",
+        "STATE_TRANSACTION_ROWS",
     },
     "tables/version_changes": {"_BACKGROUND", "_EXPORT_EDITION"},  # the latter is only in the cursors of reads
     "storage/released_chunks": {"UNNEEDED_CHUNKS_MAX"},
@@ -261,7 +268,11 @@ EXEMPT_CONSTANTS = {
     "tables/name_prefetch": {"BATCH_MAX"},
     "tables/batch_insert": {"_ROWS_PER_INSERT"},
     "tables/namespace": {
-        "GONE_INCOMPLETE", "PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX", "_PATH_DIGEST_BYTES",
+        "GONE_INCOMPLETE",
+        "PRUNED_INODE",
+        "PRUNED_REVISION",
+        "_JOINED_NAMES_MAX",
+        "_PATH_DIGEST_BYTES",
     },
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
@@ -277,13 +288,26 @@ EXEMPT_CONSTANTS = {
     "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
     "queries/gradual_deletion": {"UNDELETE_ROWS_MAX", "GRADUAL_DELETION_ROWS_MAX", "GRADUAL_DELETION_PAUSE_S"},
     "storage/repacking": {
-        "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS_MIN",
-        "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
-        "REPACK_PLANNED_ROWS_MAX", "REPACK_CORRUPT_ROUNDS", "PACKED_LENGTH_MAX",
+        "REPACK_LOW_DEAD_PERCENTS",
+        "REPACK_FULL_DEAD_PERCENTS",
+        "_DEAD_PERCENTS_MIN",
+        "REPACK_URGENT_PACK_PARTS",
+        "REPACK_SCANNED_ROWS_MAX",
+        "REPACK_FOUND_ROWS_MAX",
+        "REPACK_PLANNED_ROWS_MAX",
+        "REPACK_CORRUPT_ROUNDS",
+        "PACKED_LENGTH_MAX",
     },
     "storage/schema": {
-        "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_STARTUP_PAGES", "STATE_WAL_BYTES",
-        "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_TIMEOUT_S",
+        "STATE_READER_CACHE_BYTES",
+        "STATE_SPARE_BYTES",
+        "STATE_STARTUP_PAGES",
+        "STATE_WAL_BYTES",
+        "STATE_WRITER_CACHE_BYTES",
+        "ROOT_INODE",
+        "INTEGER_MAX",
+        "_APPLICATION_ID",
+        "_BUSY_TIMEOUT_S",
         "_STATEMENT_CACHE_SIZE",
     },
     "tables/timelines": {"_ID_BYTES", "_ENDED_TERM"},  # the layout of its table
@@ -292,7 +316,7 @@ EXEMPT_CONSTANTS = {
     "version_tables/pruned_histories": {"USAGE_BUCKETS_MAX"},
     "keys/deletion": {"LIGHT_KEY_COMPONENTS_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
-}  # fmt: skip
+}
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""
 
 

@@ -103,9 +103,14 @@ async def test_empty_node_forms_no_cluster_once_the_marker_exists(tmp_path: Path
     marker = tmp_path / "formed"
     member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
     config = NodeConfig(
-        id="n1", cluster_id="c", data_dir=tmp_path / "data", reserve_bytes=SMALL_RESERVE_BYTES, members=[member],
-        formed_marker=marker, times=RaftTimes(5, 20, 30),
-    )  # fmt: skip
+        id="n1",
+        cluster_id="c",
+        data_dir=tmp_path / "data",
+        reserve_bytes=SMALL_RESERVE_BYTES,
+        members=[member],
+        formed_marker=marker,
+        times=RaftTimes(5, 20, 30),
+    )
     for _ in range(2):  # the marker does not affect a node with data
         async with Node(config) as node:
             await until(lambda: all(ok for _, ok, _ in node.service.cluster.readiness_checks()))

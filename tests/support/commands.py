@@ -22,9 +22,14 @@ def fsck(data_dir: Path, *options: str) -> tuple[int, dict[str, Any]]:
 def run_recover(*words: str, stdin: str = "", code: int = 0) -> str:
     """Run ``raftfs recover`` and return its output, including stderr if it is expected to fail."""
     done = subprocess.run(
-        [*raftfs_command(), "recover", *words], input=stdin, env=raftfs_environment(), capture_output=True, text=True,
-        timeout=120, check=False,
-    )  # fmt: skip
+        [*raftfs_command(), "recover", *words],
+        input=stdin,
+        env=raftfs_environment(),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert done.returncode == code, f"{done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout if code == 0 else done.stdout + done.stderr
 

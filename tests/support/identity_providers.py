@@ -164,11 +164,21 @@ def lemonldap(
     slapd = ["slapd", "-d", "0", "-h", ldap_url, "-f", _create_ldap_directory(directory / "ldap")]
     settings = _configure_portal(directory / "portal", issuer, ldap_url, [_OWN_REDIRECT_URI, *redirect_uris])
     portal = [
-        "plackup", "--env", "deployment", "--listen", f"{HOST}:{port}",
-        "--server", "Starman", "--workers", "4", "--disable-keepalive",  # a browser opens several connections
-        "-e", f"enable 'Static', path => qr(^/static/), root => '{_PORTAL}/htdocs';"
-        "enable 'Static', path => qr(^/javascript/), root => '/usr/share'", _PORTAL / "htdocs" / "index.psgi",
-    ]  # fmt: skip
+        "plackup",
+        "--env",
+        "deployment",
+        "--listen",
+        f"{HOST}:{port}",
+        "--server",
+        "Starman",
+        "--workers",
+        "4",
+        "--disable-keepalive",  # a browser opens several connections
+        "-e",
+        f"enable 'Static', path => qr(^/static/), root => '{_PORTAL}/htdocs';"
+        "enable 'Static', path => qr(^/javascript/), root => '/usr/share'",
+        _PORTAL / "htdocs" / "index.psgi",
+    ]
     with (
         _serving(slapd, ldap_port, directory / "slapd.log", {}),
         _serving(portal, port, directory / "lemonldap.log", {"LLNG_DEFAULTCONFFILE": str(settings)}),
@@ -205,24 +215,50 @@ def _configure_portal(directory: Path, issuer: str, ldap_url: str, redirect_uris
     sessions = dict.fromkeys(("Directory", "LockDirectory"), str(directory / "sessions"))
     sessions["generateModule"] = "Lemonldap::NG::Common::Apache::Session::Generate::SHA256"
     client = {
-        "ClientID": CLIENT_ID, "Public": 1, "RequirePKCE": 1, "RedirectUris": " ".join(redirect_uris),
-        "BypassConsent": 1, "IDTokenSignAlg": "RS256", "IDTokenForceClaims": 1,
-    }  # fmt: skip
+        "ClientID": CLIENT_ID,
+        "Public": 1,
+        "RequirePKCE": 1,
+        "RedirectUris": " ".join(redirect_uris),
+        "BypassConsent": 1,
+        "IDTokenSignAlg": "RS256",
+        "IDTokenForceClaims": 1,
+    }
     configuration = {
-        "cfgNum": 1, "cfgDate": 1, "cfgVersion": "2.16.1", "key": secrets.token_hex(8), "whatToTrace": "uid",
-        "portal": issuer, "domain": HOST, "cookieName": "lemonldap", "securedCookie": 0, "locationRules": {},
-        "globalStorage": "Apache::Session::File", "globalStorageOptions": sessions, "localSessionStorage": "",
-        "persistentStorage": "Apache::Session::File", "persistentStorageOptions": sessions,
-        "authentication": "LDAP", "userDB": "Same", "passwordDB": "Null", "registerDB": "Null",
-        "ldapServer": ldap_url, "ldapBase": "o=test", "ldapGroupBase": "o=test", "ldapExportedVars": {"uid": "uid"},
-        "managerDn": "", "managerPassword": "",
+        "cfgNum": 1,
+        "cfgDate": 1,
+        "cfgVersion": "2.16.1",
+        "key": secrets.token_hex(8),
+        "whatToTrace": "uid",
+        "portal": issuer,
+        "domain": HOST,
+        "cookieName": "lemonldap",
+        "securedCookie": 0,
+        "locationRules": {},
+        "globalStorage": "Apache::Session::File",
+        "globalStorageOptions": sessions,
+        "localSessionStorage": "",
+        "persistentStorage": "Apache::Session::File",
+        "persistentStorageOptions": sessions,
+        "authentication": "LDAP",
+        "userDB": "Same",
+        "passwordDB": "Null",
+        "registerDB": "Null",
+        "ldapServer": ldap_url,
+        "ldapBase": "o=test",
+        "ldapGroupBase": "o=test",
+        "ldapExportedVars": {"uid": "uid"},
+        "managerDn": "",
+        "managerPassword": "",
         "captcha": "::Plugins::Status",  # any plugin will do, as captchas are off; the default needs ImageMagick
-        "issuerDBOpenIDConnectActivation": 1, "oidcServiceAllowAuthorizationCodeFlow": 1,
-        "oidcServiceIgnoreScopeForClaims": 1, "oidcServiceKeyIdSig": "signing",
-        "oidcServicePrivateKeySig": private_key.decode(), "oidcServicePublicKeySig": public_key.decode(),
+        "issuerDBOpenIDConnectActivation": 1,
+        "oidcServiceAllowAuthorizationCodeFlow": 1,
+        "oidcServiceIgnoreScopeForClaims": 1,
+        "oidcServiceKeyIdSig": "signing",
+        "oidcServicePrivateKeySig": private_key.decode(),
+        "oidcServicePublicKeySig": public_key.decode(),
         "oidcRPMetaDataOptions": {CLIENT_ID: {f"oidcRPMetaDataOptions{name}": client[name] for name in client}},
         "oidcRPMetaDataExportedVars": {CLIENT_ID: {"groups": "groups;string;always", "preferred_username": "uid"}},
-    }  # fmt: skip
+    }
     (directory / "lmConf-1.json").write_text(json.dumps(configuration))
     settings = directory / "lemonldap-ng.ini"
     settings.write_text(

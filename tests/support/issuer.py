@@ -43,10 +43,13 @@ class Issuer:
         self.url = f"http{'' if tls is None else 's'}://{host}:{self._server.server_port}"
         self.keys: list[Key] = [new_key()]  # all are published, and the last one signs
         self.metadata: dict[str, Any] = {
-            "issuer": self.url, "jwks_uri": f"{self.url}/keys", "authorization_endpoint": f"{self.url}/authorize",
-            "token_endpoint": f"{self.url}/token", "userinfo_endpoint": f"{self.url}/userinfo",
+            "issuer": self.url,
+            "jwks_uri": f"{self.url}/keys",
+            "authorization_endpoint": f"{self.url}/authorize",
+            "token_endpoint": f"{self.url}/token",
+            "userinfo_endpoint": f"{self.url}/userinfo",
             "device_authorization_endpoint": f"{self.url}/device",
-        }  # fmt: skip
+        }
         self.person: dict[str, Any] = {"sub": "u1", "preferred_username": "editor", "groups": ["staff"]}
         """The claims in the ID tokens of the authorization code flow and the device flow."""
         self.userinfo: dict[str, Any] = {}  # further claims, which only the userinfo endpoint reports
@@ -106,9 +109,12 @@ class Issuer:
                 return 302, f"{form['redirect_uri']}?{urlencode(result)}"
             case "/device":
                 return 200, {
-                    "device_code": self._new_code(form), "user_code": "WXYZ-1234", "expires_in": 600, "interval": 0.01,
+                    "device_code": self._new_code(form),
+                    "user_code": "WXYZ-1234",
+                    "expires_in": 600,
+                    "interval": 0.01,
                     "verification_uri": f"{self.url}/approve",
-                }  # fmt: skip
+                }
             case "/token":
                 return self._redeem(form)
             case "/userinfo" if authorization == "Bearer access":

@@ -18,9 +18,14 @@ def free_address() -> str:
 
 
 def peer_transport(
-    me: str, members: Mapping[str, str], *, cluster_id: str = "c", uuid: str = "",
-    tls: Contexts | None = None, **more: Any,
-) -> PeerTransport:  # fmt: skip
+    me: str,
+    members: Mapping[str, str],
+    *,
+    cluster_id: str = "c",
+    uuid: str = "",
+    tls: Contexts | None = None,
+    **more: Any,
+) -> PeerTransport:
     """Return a transport among voting ``members`` (id → address). Without ``uuid``, identities are not checked."""
     from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster  # Windows has no server
 

@@ -55,9 +55,16 @@ class FakeCluster:
     """Services named n1 (the leader), n2, n3 and so on."""
 
     def __init__(
-        self, folder: Path, count: int = 3, *, version: int = FORMAT_VERSION, store: type[ChunkStore] = ChunkStore,
-        verify_reads: bool = True, consensus: type[FakeConsensus] = FakeConsensus, **settings: Any,
-    ) -> None:  # fmt: skip
+        self,
+        folder: Path,
+        count: int = 3,
+        *,
+        version: int = FORMAT_VERSION,
+        store: type[ChunkStore] = ChunkStore,
+        verify_reads: bool = True,
+        consensus: type[FakeConsensus] = FakeConsensus,
+        **settings: Any,
+    ) -> None:
         self.folder = folder
         self._verify_reads = verify_reads
         self._consensus = consensus
@@ -116,18 +123,28 @@ class FakeCluster:
             machine.close()
 
     async def put(
-        self, path: str, body: bytes | AsyncIterator[bytes], *, size: int | None = None,
-        write: WriteOptions | None = None, **options: Any,
-    ) -> tuple[Stat, bool]:  # fmt: skip
+        self,
+        path: str,
+        body: bytes | AsyncIterator[bytes],
+        *,
+        size: int | None = None,
+        write: WriteOptions | None = None,
+        **options: Any,
+    ) -> tuple[Stat, bool]:
         """Return the file's Stat, and whether the file was created."""
         done = await self.commit(path, body, size=size, write=write, **options)
         assert done.stat is not None
         return done.stat, done.code is Code.CREATED
 
     async def commit(
-        self, path: str, body: bytes | AsyncIterator[bytes], *, size: int | None = None,
-        write: WriteOptions | None = None, **options: Any,
-    ) -> Result:  # fmt: skip
+        self,
+        path: str,
+        body: bytes | AsyncIterator[bytes],
+        *,
+        size: int | None = None,
+        write: WriteOptions | None = None,
+        **options: Any,
+    ) -> Result:
         if isinstance(body, bytes):
             size = len(body)
             body = pieces(body)

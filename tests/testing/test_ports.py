@@ -53,11 +53,14 @@ def test_no_two_processes_are_given_the_same_ports() -> None:
     """All processes hold their ports at the same time, and none listens on them."""
     children = [
         subprocess.Popen(
-            [sys.executable, "-c", ALLOCATE_SCRIPT], env=raftfs_environment(), text=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            [sys.executable, "-c", ALLOCATE_SCRIPT],
+            env=raftfs_environment(),
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
         )
         for _ in range(4)
-    ]  # fmt: skip
+    ]
     handed_out = [{free_block() for _ in range(BLOCKS)}]
     for child in children:
         assert child.stdout is not None

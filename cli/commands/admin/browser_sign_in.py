@@ -54,9 +54,15 @@ async def sign_in_by_redirect(
     def start(actual_port: int) -> str:
         redirect_uri = f"http://{_HOST}:{actual_port}/callback"
         url = endpoint.update_query(
-            response_type="code", client_id=provider.client_id or "", scope=" ".join(provider.scopes), state=state,
-            nonce=nonce, redirect_uri=redirect_uri, code_challenge=challenge, code_challenge_method="S256",
-        )  # fmt: skip
+            response_type="code",
+            client_id=provider.client_id or "",
+            scope=" ".join(provider.scopes),
+            state=state,
+            nonce=nonce,
+            redirect_uri=redirect_uri,
+            code_challenge=challenge,
+            code_challenge_method="S256",
+        )
         show_url("To sign in, open:", str(url), use_browser)
         return redirect_uri
 

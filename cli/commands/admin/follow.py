@@ -651,9 +651,15 @@ class _SourceAndStandby:
 
 
 async def _run_bucket_replication_action(
-    source: AsyncClient, url: str, ca: str | None, action: _Action, paths: list[str], how: dict[str, Any], *,
+    source: AsyncClient,
+    url: str,
+    ca: str | None,
+    action: _Action,
+    paths: list[str],
+    how: dict[str, Any],
+    *,
     has_source: bool,
-) -> None:  # fmt: skip
+) -> None:
     from raftfs.copying.replication import forget_target, measure_lag
     from raftfs.copying.replication.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
 

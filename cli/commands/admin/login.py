@@ -44,7 +44,8 @@ def login(
     flow: Annotated[
         Flow,
         typer.Option(
-            "--flow", metavar="FLOW",
+            "--flow",
+            metavar="FLOW",
             help="device (confirm a code in any browser), redirect (the browser returns to this machine), or auto "
             "(device if the provider allows it).",
         ),
@@ -52,7 +53,10 @@ def login(
     port: Annotated[
         int,
         typer.Option(
-            "--port", metavar="PORT", min=0, max=65535,
+            "--port",
+            metavar="PORT",
+            min=0,
+            max=65535,
             help="Port of the redirect URI http://127.0.0.1:PORT/callback; 0 picks a free one.",
         ),
     ] = _REDIRECT_PORT_DEFAULT,
@@ -60,7 +64,7 @@ def login(
     jwt: Annotated[
         str | None, typer.Option(metavar="@FILE", help="Sign in with a workload's JWT instead of a browser.")
     ] = None,
-) -> None:  # fmt: skip
+) -> None:
     """Sign in through an identity provider (single sign-on).
 
     The session is stored for your user. Commands, mounts and Python programs use it for the same connection or

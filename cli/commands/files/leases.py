@@ -56,7 +56,8 @@ def run(
     ttl: Annotated[
         float,
         typer.Option(
-            metavar="SECONDS", parser=timeout_parser(LEASE_MS_MIN / 1000, LEASE_MS_MAX / 1000),
+            metavar="SECONDS",
+            parser=timeout_parser(LEASE_MS_MIN / 1000, LEASE_MS_MAX / 1000),
             help="Time to live, from 0.1s to 1d: if this host fails, others can acquire the lease after this time.",
         ),
     ] = LEASE_S_DEFAULT,
@@ -64,7 +65,7 @@ def run(
         float | None,
         typer.Option(metavar="SECONDS", parser=timeout_parser(), help="Stop waiting for the lease after this time."),
     ] = None,
-) -> None:  # fmt: skip
+) -> None:
     """Acquire the lease NAME, run a command while holding it, and exit with the command's exit code.
 
     If the lease is revoked, or cannot be renewed and has a tenth of its TTL left, the command and all its child

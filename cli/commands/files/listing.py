@@ -323,14 +323,18 @@ def find(
     size: Annotated[
         str | None,
         typer.Option(
-            "--size", "-size", metavar="[+-]N",
+            "--size",
+            "-size",
+            metavar="[+-]N",
             help="Match files larger than (+N), smaller than (-N) or exactly N bytes, such as +10M.",
         ),
     ] = None,
     age: Annotated[
         str | None,
         typer.Option(
-            "--age", "-mtime", metavar="[+-]TIME",
+            "--age",
+            "-mtime",
+            metavar="[+-]TIME",
             help="Match entries modified more (+) or less (-) than TIME ago: 15min, 12h, 7d or 6mo. A plain number "
             "is in days.",
         ),
@@ -342,7 +346,7 @@ def find(
         ),
     ] = False,
     null: NulTerminated = False,
-) -> None:  # fmt: skip
+) -> None:
     """Find files and directories by name, type, size, age and ACL."""
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")

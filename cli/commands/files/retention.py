@@ -133,9 +133,12 @@ def set_(
         async def retain(file: str) -> None:
             try:
                 await client.admin.retention.set(
-                    file, None if mode == "none" else mode, until_ms, revision=version,
+                    file,
+                    None if mode == "none" else mode,
+                    until_ms,
+                    revision=version,
                     bypass_governance=bypass_governance,
-                )  # fmt: skip
+                )
                 changed.append(file)
             except ObjectLocked as error:
                 if not recursive:

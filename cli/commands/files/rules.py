@@ -73,11 +73,15 @@ def set_rule(
     if prefix.startswith("/") or "*" in prefix:
         raise typer.BadParameter("must be relative to the directory and have no wildcards: app/", param_hint="--prefix")
     rule = build_model(
-        LifecycleRule, id=id_ or prefix[: limits.LIFECYCLE_ID_CHARS_MAX] or "all", prefix=prefix,
-        expire_s=_parse_age(expire, "--expire"), noncurrent_s=_parse_age(history, "--history"),
-        noncurrent_keep=keep or 0, larger_than=_parse_size(larger_than, "--larger-than"),
+        LifecycleRule,
+        id=id_ or prefix[: limits.LIFECYCLE_ID_CHARS_MAX] or "all",
+        prefix=prefix,
+        expire_s=_parse_age(expire, "--expire"),
+        noncurrent_s=_parse_age(history, "--history"),
+        noncurrent_keep=keep or 0,
+        larger_than=_parse_size(larger_than, "--larger-than"),
         smaller_than=_parse_size(smaller_than, "--smaller-than"),
-    )  # fmt: skip
+    )
     if dry_run:
         found = connection.run_with_client(lambda client: client.admin.lifecycle.preview(path, [rule]))
         output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))

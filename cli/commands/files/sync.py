@@ -74,11 +74,12 @@ _ExcludeFrom = Annotated[
 _MaxDelete = Annotated[
     float | None,
     typer.Option(
-        metavar="PERCENT", parser=_parse_percentage,
+        metavar="PERCENT",
+        parser=_parse_percentage,
         help="Abort if more than this percentage of one side's files would be deleted; 100 disables the check. "
         "Default with --both: 50.",
     ),
-]  # fmt: skip
+]
 _Resync = Annotated[
     bool,
     typer.Option("--resync", help="With --both: discard the saved sync state and merge both sides without deletions."),
@@ -141,9 +142,11 @@ def sync(
     _select_clusters(sides)
     _reject_unused_options(both, delete, resync, trash_days, max_delete)
     how: dict[str, Any] = {
-        "exclude": _collect_filter_patterns(context.meta[RAW_ARGS_KEY]), "max_delete": max_delete, "dry_run": dry_run,
+        "exclude": _collect_filter_patterns(context.meta[RAW_ARGS_KEY]),
+        "max_delete": max_delete,
+        "dry_run": dry_run,
         "concurrency": jobs,
-    }  # fmt: skip
+    }
     if both:
         how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
         _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)

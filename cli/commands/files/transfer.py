@@ -171,9 +171,13 @@ class _PutCommand:
         report = self.meter.add_transfer()
         if upload.is_directory:
             tree = await client.put_tree(
-                upload.source, upload.target, progress=report, concurrency=self.jobs, ack=self.ack,
+                upload.source,
+                upload.target,
+                progress=report,
+                concurrency=self.jobs,
+                ack=self.ack,
                 on_error=self.skipped.add,
-            )  # fmt: skip
+            )
             counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
             return {"path": upload.target, "type": "directory", **counts}
         local = _unbuffered_stdin() if upload.source == targets.STDIO else Path(upload.source)
@@ -210,9 +214,14 @@ def append(
             from raftfs.client.http.encoding import guess_content_type
 
             return await client.append(
-                target, data, offset=offset, if_match=if_match,
-                content_type=guess_content_type(paths.normalize(target)), parents=True, ack=ack,
-            )  # fmt: skip
+                target,
+                data,
+                offset=offset,
+                if_match=if_match,
+                content_type=guess_content_type(paths.normalize(target)),
+                parents=True,
+                ack=ack,
+            )
 
         entry = connection.run_with_client(work)
     output.result(entry, f"appended to {entry.path}, now {plural(entry.size, 'byte')}")

@@ -47,11 +47,15 @@ def changes(author: _Author, since: _Since, until: _Until = None) -> None:
 
     events = connection.run_with_client(work)
     rows = [
-        (event.revision, output.local_time(event.time_ms), one.change,
-         one.path if one.source is None else f"{one.source} -> {one.path}")
+        (
+            event.revision,
+            output.local_time(event.time_ms),
+            one.change,
+            one.path if one.source is None else f"{one.source} -> {one.path}",
+        )
         for event in events
         for one in reversed(event.changes)
-    ]  # fmt: skip
+    ]
     table = output.align_columns([("REVISION", "TIME", "CHANGE", "PATH"), *rows], right=[0])
     output.result(events, *(table if rows else [f"no changes by {author} since {since}"]))
 

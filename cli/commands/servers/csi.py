@@ -115,11 +115,15 @@ def node(
     volume_limits = VolumeLimits(memory, temp_size, unsaved_size, unsaved_total_size)
     set_up_logging("INFO", log_format, "plugin")
     plugin = NodePlugin(
-        driver_name, node_name, state_directory=state_dir, kubelet_directory=kubelet_dir, root=root,
+        driver_name,
+        node_name,
+        state_directory=state_dir,
+        kubelet_directory=kubelet_dir,
+        root=root,
         connection=AsyncClient(**connection.client_kwargs()).options,
         kubernetes=Kubernetes.in_cluster() if "KUBERNETES_SERVICE_HOST" in os.environ else None,
         node_limits=NodeLimits(volume_limits, max_volumes, expiry_s),
-    )  # fmt: skip
+    )
     serve(plugin, NodePlugin.run, exit_with_stdin=False)
 
 
@@ -154,9 +158,14 @@ def volumes(
     records = connection.run_with_client(lambda client: VolumeStore(client, root).records())
     found = [one for one in records if namespace in (None, one.namespace)]
     rows = [
-        (one.namespace, one.claim, one.volume_id, output.local_time(one.created_ms),
-         output.format_local_time_or_dash(one.deleted_ms or 0))
+        (
+            one.namespace,
+            one.claim,
+            one.volume_id,
+            output.local_time(one.created_ms),
+            output.format_local_time_or_dash(one.deleted_ms or 0),
+        )
         for one in found
-    ]  # fmt: skip
+    ]
     table = output.format_table(("NAMESPACE", "CLAIM", "VOLUME", "CREATED", "DELETED"), rows)
     output.result({"volumes": [vars(one) for one in found]}, *table)

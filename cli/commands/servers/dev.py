@@ -48,7 +48,9 @@ def up(
     workers: Annotated[
         int | None,
         typer.Option(
-            metavar="N", min=0, max=WORKERS_MAX,
+            metavar="N",
+            min=0,
+            max=WORKERS_MAX,
             help=f"Worker processes of the frontend, and of the gateway. {WORKERS_DEFAULT_HELP}",
         ),
     ] = None,
@@ -58,7 +60,7 @@ def up(
         typer.Option("--set", metavar="KEY=VALUE", help="Set a node configuration key, such as chunk_grace_s=5."),
     ] = None,
     json: output.Json = False,
-) -> None:  # fmt: skip
+) -> None:
     """Start a local cluster with nodes, a frontend and an S3 gateway.
 
     Without --detach, the cluster runs until Ctrl-C. If the directory already holds a cluster, it is restarted with its

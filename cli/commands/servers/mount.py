@@ -78,7 +78,8 @@ def mount(
     options: Annotated[
         str,
         typer.Option(
-            "-o", metavar="OPTIONS",
+            "-o",
+            metavar="OPTIONS",
             help="Mount options, as in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, "
             "cache_dir=, cache_size=, allow_other, ca=, token=, ...",
         ),
@@ -90,7 +91,7 @@ def mount(
     status: Annotated[bool, typer.Option("--status", hidden=True)] = False,
     log_format: LogFormat = "plain",
     json: output.Json = False,
-) -> None:  # fmt: skip
+) -> None:
     """Mount the store, or one of its directories, with FUSE. Unmount it with `raftfs umount DIR`.
 
     `raftfs mount status [DIR...]` lists the files that could not be saved and where their data is kept, and exits with
@@ -119,12 +120,20 @@ def mount(
     if urls:
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
-        mount_point, path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
-        writeback=parsed.writeback, copy_links=parsed.copy_links, exit_on_rollback=parsed.exit_on_rollback,
-        soft_stat=parsed.soft_stat, options=parsed.kernel, **_parse_cache_options(options),
+        mount_point,
+        path,
+        owner=owner,
+        soft_s=tenths / 10 if parsed.soft else None,
+        writeback=parsed.writeback,
+        copy_links=parsed.copy_links,
+        exit_on_rollback=parsed.exit_on_rollback,
+        soft_stat=parsed.soft_stat,
+        options=parsed.kernel,
+        **_parse_cache_options(options),
         budget=Budget(**_parse_budget_options(options)),
-        **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
-    )  # fmt: skip
+        **_resolve_mount_revision_kwargs(revision, at, arguments),
+        **arguments,
+    )
     background = None if foreground else _Daemonizer()
     set_up_logging("INFO", log_format, "mount")
 
@@ -205,9 +214,15 @@ def _parse_options(options: str) -> _MountOptions:
     names = [name for name, _ in _split_options(options)]
     retry_modes = [name for name in names if name in ("hard", "soft")]  # the last one wins, as with NFS
     found = _MountOptions(
-        {}, [], {}, soft=retry_modes[-1:] == ["soft"], writeback="writeback" in names, copy_links="link" in names,
-        exit_on_rollback="exit_on_rollback" in names, soft_stat="soft_stat" in names,
-    )  # fmt: skip
+        {},
+        [],
+        {},
+        soft=retry_modes[-1:] == ["soft"],
+        writeback="writeback" in names,
+        copy_links="link" in names,
+        exit_on_rollback="exit_on_rollback" in names,
+        soft_stat="soft_stat" in names,
+    )
     for name, value in _split_options(options):
         if name in _KERNEL_OPTIONS | _FLAG_OPTIONS and value.lower() not in ("", "1", "true", "yes", "on"):
             raise ConfigError(f"-o {name}={value}: this option takes no value; omit it to turn it off")

@@ -32,10 +32,13 @@ WORKERS_DEFAULT_HELP = "Default: RAFTFS_WORKERS, or else half of the available C
 Workers = Annotated[
     int,
     typer.Option(
-        metavar="N", min=0, max=WORKERS_MAX, show_default=False,
+        metavar="N",
+        min=0,
+        max=WORKERS_MAX,
+        show_default=False,
         help=f"Number of worker processes. {WORKERS_DEFAULT_HELP}",
     ),
-]  # fmt: skip
+]
 NodeId = Annotated[
     str | None,
     typer.Option("--id", metavar="ID", help="ID of this member, instead of the one in the configuration file."),

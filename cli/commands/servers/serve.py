@@ -25,7 +25,8 @@ def serve(
     s3_url: Annotated[
         str | None,
         typer.Option(
-            metavar="URL", envvar="RAFTFS_S3_URL",
+            metavar="URL",
+            envvar="RAFTFS_S3_URL",
             help="URL at which clients reach the S3 API, for the dashboard. By default, a loopback --s3-listen.",
         ),
     ] = None,
@@ -39,7 +40,10 @@ def serve(
     config: Annotated[
         Path | None,
         typer.Option(
-            "--config", "-c", metavar="FILE", envvar="RAFTFS_NODE_CONFIG",
+            "--config",
+            "-c",
+            metavar="FILE",
+            envvar="RAFTFS_NODE_CONFIG",
             help="Node configuration, for TLS or several nodes. It replaces --listen and --peer-port.",
         ),
     ] = None,
@@ -49,7 +53,7 @@ def serve(
     workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
-) -> None:  # fmt: skip
+) -> None:
     """Run a node and an S3 gateway, set up from the environment.
 
     RAFTFS_S3_KEY and RAFTFS_S3_SECRET define an S3 key with all permissions; there is no default. RAFTFS_BUCKETS lists

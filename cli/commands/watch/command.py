@@ -99,9 +99,16 @@ def watch(
 
 
 async def _run_exec_or_webhook(
-    client: AsyncClient, path: str, action: str, since: StoreRevision | None, count: int | None, secret: Path | None,
-    settle_s: float | None, *, retry: bool,
-) -> None:  # fmt: skip
+    client: AsyncClient,
+    path: str,
+    action: str,
+    since: StoreRevision | None,
+    count: int | None,
+    secret: Path | None,
+    settle_s: float | None,
+    *,
+    retry: bool,
+) -> None:
     """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
     from raftfs.client.synchronization.remote_sync import fetch_cluster_id
     from raftfs.common.outgoing.webhook import Webhook
@@ -147,9 +154,14 @@ def _change_line(event: WatchEvent, change: Change) -> str:
 
 
 async def _consume_events(
-    client: AsyncClient, path: str, start: StoreRevision | Bookmark, count: int | None, position: WatchPosition,
-    handle: Callable[[WatchEvent], Awaitable[None]], on_tick: Callable[[], Awaitable[None]] | None = None,
-) -> None:  # fmt: skip
+    client: AsyncClient,
+    path: str,
+    start: StoreRevision | Bookmark,
+    count: int | None,
+    position: WatchPosition,
+    handle: Callable[[WatchEvent], Awaitable[None]],
+    on_tick: Callable[[], Awaitable[None]] | None = None,
+) -> None:
     """Call ``handle`` for each event after ``start``, and save the position. ``on_tick`` is called before each event,
     and every few seconds while there are none."""
     from raftfs.models import Bookmark

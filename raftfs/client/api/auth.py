@@ -64,9 +64,14 @@ class Auth(Namespace[C]):
 
     @call(was="sign_in_with_jwt")
     async def login_with_jwt(
-        self, jwt: str, *, provider: str | None = None, expires_s: float | None = None, s3: bool = False,
+        self,
+        jwt: str,
+        *,
+        provider: str | None = None,
+        expires_s: float | None = None,
+        s3: bool = False,
         timeout: float | None = None,
-    ) -> Credential:  # fmt: skip
+    ) -> Credential:
         """Exchange a workload's JWT for a session. Pass the result's ``secret`` as the ``token`` of a new client.
 
         - ``provider``: the name of the identity provider. By default, the JWT's issuer identifies it.
@@ -79,9 +84,15 @@ class Auth(Namespace[C]):
 
     @call(was="sign_in_with_code")
     async def login_with_code(
-        self, provider: str, code: str, *, code_verifier: str, redirect_uri: str, nonce: str,
+        self,
+        provider: str,
+        code: str,
+        *,
+        code_verifier: str,
+        redirect_uri: str,
+        nonce: str,
         timeout: float | None = None,
-    ) -> Credential:  # fmt: skip
+    ) -> Credential:
         """Finish an authorization code flow, and return the session. ``code`` is from the provider's redirect; the
         other arguments are those of the authorization request. Raises SignInFailed, NoBinding, ProviderUnavailable."""
         authorization = build_model(
@@ -137,9 +148,14 @@ class Auth(Namespace[C]):
 
     @call(was="key_create")
     async def create_key(
-        self, label: str, grants: Iterable[str] = (), *, expires_s: float | None = None, s3: bool = False,
+        self,
+        label: str,
+        grants: Iterable[str] = (),
+        *,
+        expires_s: float | None = None,
+        s3: bool = False,
         timeout: float | None = None,
-    ) -> Credential:  # fmt: skip
+    ) -> Credential:
         """Create a personal key for the person who is signed in. Save its ``secret``, which cannot be shown again.
 
         - ``label``: the start of the key's name: up to 50 letters, digits and ``._@-``.
@@ -151,9 +167,14 @@ class Auth(Namespace[C]):
         Raises Forbidden unless the client's access token is a person's session that has these permissions.
         """
         return await self._create_credential(
-            "/v1/keys", PersonalKeyRequest, s3, timeout, label=label, grants=parse_grants(grants) or None,
+            "/v1/keys",
+            PersonalKeyRequest,
+            s3,
+            timeout,
+            label=label,
+            grants=parse_grants(grants) or None,
             expires_s=expires_s,
-        )  # fmt: skip
+        )
 
     @call(was="key_list")
     async def list_keys(self, *, timeout: float | None = None) -> list[TokenEntry]:

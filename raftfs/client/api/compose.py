@@ -144,10 +144,17 @@ class ComposeMixin(BaseClientMixin):
         async with ContentStager(self._transport, timeout_s=timeout) as stager:
             file_parts = await _inline_or_upload_parts(list(parts), target, stager)
             request = build_model(
-                ComposeRequest, path=target, parts=file_parts, content_type=content_type,
-                metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
-                object_lock=object_lock, public=public or None,
-            )  # fmt: skip
+                ComposeRequest,
+                path=target,
+                parts=file_parts,
+                content_type=content_type,
+                metadata=encoding.check_metadata(metadata),
+                if_match=if_match,
+                if_absent=if_absent,
+                parents=parents,
+                object_lock=object_lock,
+                public=public or None,
+            )
             query = encoding.ack_query_params(ack)
             headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
             if in_place:

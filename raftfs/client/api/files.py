@@ -246,9 +246,16 @@ class FileOperationsMixin(ListingMixin):
         if not isinstance(text, str):
             raise TypeError(f"text must be a str, not {type(text).__name__}; use write for bytes")
         return await self.write(
-            path, text.encode(encoding, errors), if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents, lease=lease, timeout=timeout,
-        )  # fmt: skip
+            path,
+            text.encode(encoding, errors),
+            if_absent=if_absent,
+            if_match=if_match,
+            content_type=content_type,
+            metadata=metadata,
+            parents=parents,
+            lease=lease,
+            timeout=timeout,
+        )
 
     async def update(
         self,
@@ -343,10 +350,19 @@ class FileOperationsMixin(ListingMixin):
             return None
 
     async def _send_write_request(
-        self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
-        checksum: bool, timeout: float | None, object_lock: ObjectLockRequest | None = None, *,
+        self,
+        method: str,
+        path: StorePath,
+        data: Source,
+        headers: dict[str, str],
+        parents: bool,
+        ack: Ack,
+        checksum: bool,
+        timeout: float | None,
+        object_lock: ObjectLockRequest | None = None,
+        *,
         write: FramedWrite | None = None,
-    ) -> Entry:  # fmt: skip
+    ) -> Entry:
         target = encoding.file_url_path(paths.normalize_target(path))
         body = await open_body(data)
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
@@ -416,9 +432,14 @@ class FileOperationsMixin(ListingMixin):
         return await self._send_write_request("PATCH", path, data, headers, parents, ack, checksum, timeout)
 
     async def mkdir(
-        self, path: StorePath, *, parents: bool = False, exist_ok: bool = False, lease: HeldLease | None = None,
+        self,
+        path: StorePath,
+        *,
+        parents: bool = False,
+        exist_ok: bool = False,
+        lease: HeldLease | None = None,
         timeout: float | None = None,
-    ) -> Entry:  # fmt: skip
+    ) -> Entry:
         """Create a directory and return its entry. ``parents`` also creates missing parent directories.
 
         Raises AlreadyExists if the path exists (with ``exist_ok``, only if it is a file), NotFound if the parent
@@ -426,9 +447,13 @@ class FileOperationsMixin(ListingMixin):
         """
         path = paths.normalize_target(path)
         request = Request(
-            "PUT", encoding.directory_url_path(path), query=encoding.flag_query_params(parents=parents),
-            headers=encoding.condition_headers(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
-        )  # fmt: skip
+            "PUT",
+            encoding.directory_url_path(path),
+            query=encoding.flag_query_params(parents=parents),
+            headers=encoding.condition_headers(None, not exist_ok, lease),
+            mutation=True,
+            timeout_s=timeout,
+        )
         hint = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
         with adding_hints_to_errors(no_directory=_PARENTS_HINT, already_exists=hint):
             return await self._fetch_json(request, Entry)
@@ -529,9 +554,14 @@ class FileOperationsMixin(ListingMixin):
         return await self._rename_or_copy("/v1/copy", source, target, options, lease, timeout)
 
     async def _rename_or_copy(
-        self, route: str, source: StorePath, target: StorePath, options: dict[str, Any], lease: HeldLease | None,
+        self,
+        route: str,
+        source: StorePath,
+        target: StorePath,
+        options: dict[str, Any],
+        lease: HeldLease | None,
         timeout: float | None,
-    ) -> Entry:  # fmt: skip
+    ) -> Entry:
         target = paths.normalize_target(target, argument="target")
         source = paths.normalize(source, argument="source")
         move = build_model(CopyRequest, source=source, target=target, **options)

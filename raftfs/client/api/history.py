@@ -179,9 +179,12 @@ class History(Namespace[C]):
         each of the returned ``changes``: a path that cannot be undone does not stop the others.
         """
         body = build_model(
-            UndoRequest, author=author, since=await self._first_revision(since, timeout), dry_run=dry_run,
+            UndoRequest,
+            author=author,
+            since=await self._first_revision(since, timeout),
+            dry_run=dry_run,
             until=None if until is None else await self._revision_of(until, timeout),
-        )  # fmt: skip
+        )
         changes: dict[tuple[str, ...], UndoneChange] = {}
         while True:
             try:

@@ -116,9 +116,13 @@ def _pickle_as_copy(lease: HeldLease) -> tuple[Any, ...]:
 
 class LeaseMixin(BaseClientMixin):
     def lease(
-        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        self,
+        name: str,
+        *,
+        ttl_s: float = limits.LEASE_S_DEFAULT,
+        holder: str | None = None,
         timeout: float | None = None,
-    ) -> AsyncLease:  # fmt: skip
+    ) -> AsyncLease:
         """Hold a lease (a distributed lock that expires) for the duration of a ``with`` block, or an ``async with``
         block for ``AsyncClient``. The lease is renewed in the background and released when the block ends. Clients
         that wait for it get their turns in order of arrival.
@@ -141,9 +145,13 @@ class Leases(Namespace[C]):
 
     @call(was="lease_acquire")
     async def acquire(
-        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        self,
+        name: str,
+        *,
+        ttl_s: float = limits.LEASE_S_DEFAULT,
+        holder: str | None = None,
         timeout: float | None = None,
-    ) -> AcquiredLease:  # fmt: skip
+    ) -> AcquiredLease:
         """Acquire a free lease for ``ttl_s`` seconds, and return a ``LeaseEntry`` with its fencing token.
         ``holder`` is the same as for ``lease``. This call neither waits nor takes a place among those that do. Pass the
         result to writes as ``lease``. Raises LeaseHeld, Forbidden."""

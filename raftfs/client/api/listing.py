@@ -90,9 +90,13 @@ class ListingMixin(BaseClientMixin):
 
         async with enforce_call_timeout(timeout):
             return await self._send_head(
-                normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout,
+                normal,
+                consume,
+                is_directory=normal == paths.ROOT,
+                query=query,
+                timeout=timeout,
                 headers={WANTS_AUTHORS: "true"} if author else None,
-            )  # fmt: skip
+            )
 
     async def _send_head(
         self,
@@ -242,9 +246,16 @@ class ListingMixin(BaseClientMixin):
         if page_size:
             encoding.format_integer("page_size", page_size)  # a server would call it "limit"
         async for page in iter_pages(
-            self, path, limit=page_size, recursive=recursive, glob=glob, consistency=consistency,
-            max_staleness=max_staleness, revision=await self._resolve_revision(revision, at, timeout), timeout=timeout,
-        ):  # fmt: skip
+            self,
+            path,
+            limit=page_size,
+            recursive=recursive,
+            glob=glob,
+            consistency=consistency,
+            max_staleness=max_staleness,
+            revision=await self._resolve_revision(revision, at, timeout),
+            timeout=timeout,
+        ):
             yield page.entries
 
     @earlier_name
@@ -285,9 +296,15 @@ class ListingMixin(BaseClientMixin):
                     yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]
                 return
             async for page in iter_pages(
-                self, directory, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
-                consistency=consistency, revision=revision, timeout=timeout, skip_pruned=True,
-            ):  # fmt: skip
+                self,
+                directory,
+                recursive=len(below) > 1 or below == ["**"],
+                glob="/".join(below),
+                consistency=consistency,
+                revision=revision,
+                timeout=timeout,
+                skip_pruned=True,
+            ):
                 if page.pruned:  # only matches are reported
                     raise Pruned(f"{page.pruned[0].path} at revision {page.revision} was pruned from the history")
                 yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]

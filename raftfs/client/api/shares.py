@@ -25,9 +25,16 @@ class Shares(Namespace[C]):
 
     @call(was="share")
     async def create(
-        self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
-        listing: bool = True, revision: FileRevision | None = None, timeout: float | None = None,
-    ) -> str:  # fmt: skip
+        self,
+        path: StorePath,
+        *,
+        expires_s: float | None = None,
+        password: str | None = None,
+        public: bool = False,
+        listing: bool = True,
+        revision: FileRevision | None = None,
+        timeout: float | None = None,
+    ) -> str:
         """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
         the servers store only its SHA-256 hash, so it cannot be shown again.
 
@@ -106,18 +113,29 @@ class Shares(Namespace[C]):
             return await self._write("POST", "/v1/public", body, Entry, timeout)
 
     async def _create_share(
-        self, path: StorePath, expires_s: float | None, password: str | None, public: bool, listing: bool,
-        revision: FileRevision | None = None, timeout: float | None = None,
-    ) -> tuple[str, ShareEntry]:  # fmt: skip
+        self,
+        path: StorePath,
+        expires_s: float | None,
+        password: str | None,
+        public: bool,
+        listing: bool,
+        revision: FileRevision | None = None,
+        timeout: float | None = None,
+    ) -> tuple[str, ShareEntry]:
         """Create a share as ``create`` does, and return both its URL and its entry."""
         normal, endpoint = paths.normalize(path), self._client.options.endpoints[0]
         secret = Secret(make_share_secret())
         digest = None if public else share_digest(secret)
         body = build_model(
-            ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
-            expires_s=expires_s, password=password, revision=revision,
+            ShareRequest,
+            path=normal,
+            sha256=None if digest is None else digest.hex(),
+            public=public,
+            expires_s=expires_s,
+            password=password,
+            revision=revision,
             listing=None if listing else False,  # nodes of an older release reject the field
-        )  # fmt: skip
+        )
         entry = await self._write("POST", "/v1/shares", body, ShareEntry, timeout)
         return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 

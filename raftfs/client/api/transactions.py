@@ -135,9 +135,16 @@ class Transaction:
         position. Beyond 16 MiB per transaction, copies of files and iterables are kept in TMPDIR; ``put`` needs none.
         """
         self._add_write(
-            self._copy_contents(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
-        )  # fmt: skip
+            self._copy_contents(data),
+            path=path,
+            if_absent=if_absent,
+            if_match=if_match,
+            content_type=content_type,
+            metadata=metadata,
+            parents=parents,
+            object_lock=object_lock,
+            public=public or None,
+        )
 
     def write_text(
         self,
@@ -183,9 +190,16 @@ class Transaction:
         check_local_path("local", local)
         os.stat(local)
         self._add_write(
-            Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
-        )  # fmt: skip
+            Path(local),
+            path=remote,
+            if_absent=if_absent,
+            if_match=if_match,
+            content_type=content_type,
+            metadata=metadata,
+            parents=parents,
+            object_lock=object_lock,
+            public=public or None,
+        )
 
     def _copy_contents(self, data: Any) -> SeekableBody:
         self._require_open()
@@ -294,14 +308,27 @@ class Transaction:
         )
 
     def copy(
-        self, source: StorePath, target: StorePath, *, replace: bool = False, parents: bool = False,
-        if_match: FileRevision | None = None, object_lock: ObjectLockRequest | None = None, public: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        source: StorePath,
+        target: StorePath,
+        *,
+        replace: bool = False,
+        parents: bool = False,
+        if_match: FileRevision | None = None,
+        object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
+    ) -> None:
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
         self._add_operation(
-            CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match,
-            object_lock=object_lock, public=public or None,
-        )  # fmt: skip
+            CopyOperation,
+            source=source,
+            target=target,
+            replace=replace,
+            parents=parents,
+            if_match=if_match,
+            object_lock=object_lock,
+            public=public or None,
+        )
 
     def compose(
         self,
@@ -319,10 +346,17 @@ class Transaction:
         """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
         they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
         self._add_operation(
-            ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
-            metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
-            object_lock=object_lock, public=public or None,
-        )  # fmt: skip
+            ComposeOperation,
+            path=path,
+            parts=[to_file_part(part) for part in parts],
+            content_type=content_type,
+            metadata=encoding.check_metadata(metadata),
+            if_match=if_match,
+            if_absent=if_absent,
+            parents=parents,
+            object_lock=object_lock,
+            public=public or None,
+        )
 
     def set_metadata(
         self,
@@ -404,10 +438,13 @@ class TransactionMixin(ListingMixin):
     ) -> TransactionResult:
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
-            TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,
+            TransactionRequest,
+            conditions=asked.conditions,
+            operations=asked.operations,
+            marker=asked.marker,
             authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
             revision_floor=asked.revision_floor or None,
-        )  # fmt: skip
+        )
         request = request.model_copy(update={"operations": await self._add_local_modes(asked, timeout)})
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         if asked._spares_settings:

@@ -319,9 +319,13 @@ class Client(Configured, Namespaces, EarlierBlockingNames):
     @with_docstring_of(AsyncClient.lease)
     @contextmanager
     def lease(
-        self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
+        self,
+        name: str,
+        *,
+        ttl_s: float = limits.LEASE_S_DEFAULT,
+        holder: str | None = None,
         timeout: float | None = None,
-    ) -> Iterator[HeldLease]:  # fmt: skip
+    ) -> Iterator[HeldLease]:
         runtime = self._get_runtime()
         held = runtime.client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout)
         try:

@@ -261,9 +261,13 @@ async def pin_file_version(
 
 
 async def open_download(
-    transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None, start: int = 0,
+    transport: Transport,
+    path: StorePath,
+    query: Mapping[str, str],
+    timeout_s: float | None,
+    start: int = 0,
     stop: int | None = None,
-) -> Download:  # fmt: skip
+) -> Download:
     """Request a file and pin its version. As in a slice, ``stop`` may be beyond the end of the file."""
     request = Request("GET", file_url_path(path), query=query, timeout_s=timeout_s)
     if start > 0 or stop is not None:

@@ -28,9 +28,16 @@ class PendingRequest:
     __slots__ = ("_connection", "_method", "_on_response", "_request_id", "_result", "_target", "is_claimed", "sent_s")
 
     def __init__(
-        self, connection: MultiplexedConnection, method: str, target: str, headers: msgspec.Raw,
-        on_response: ResponseCallback, body: bytes = b"", key: str = "", write: FramedWrite | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        connection: MultiplexedConnection,
+        method: str,
+        target: str,
+        headers: msgspec.Raw,
+        on_response: ResponseCallback,
+        body: bytes = b"",
+        key: str = "",
+        write: FramedWrite | None = None,
+    ) -> None:
         self._connection, self._method, self._target = connection, method, target
         self._on_response: ResponseCallback | None = on_response
         self._result: FramedResponse | Exception | None = None

@@ -18,9 +18,13 @@ class PendingWrite(PendingRequest):
     __slots__ = ("_data", "_key", "_write")
 
     def __init__(
-        self, connection: MultiplexedConnection, write: FramedWrite, data: bytes | None, headers: msgspec.Raw,
+        self,
+        connection: MultiplexedConnection,
+        write: FramedWrite,
+        data: bytes | None,
+        headers: msgspec.Raw,
         on_response: ResponseCallback,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._write = write
         self._data = data
         self._key = make_key()
@@ -37,6 +41,12 @@ class PendingWrite(PendingRequest):
             headers |= write.headers()
             body = BytesBody(self._data)
         return Request(
-            self._method, self._target, query=write.query(), headers=headers, body=body, mutation=True, pending=self,
+            self._method,
+            self._target,
+            query=write.query(),
+            headers=headers,
+            body=body,
+            mutation=True,
+            pending=self,
             write=write,
-        )  # fmt: skip
+        )

@@ -110,9 +110,14 @@ class Request:
 
 
 def json_request(
-    method: str, target: str, payload: BaseModel | Mapping[str, Any], timeout: float | None, *,
-    query: Mapping[str, str] | None = None, headers: Mapping[str, str] | None = None,
-) -> Request:  # fmt: skip
+    method: str,
+    target: str,
+    payload: BaseModel | Mapping[str, Any],
+    timeout: float | None,
+    *,
+    query: Mapping[str, str] | None = None,
+    headers: Mapping[str, str] | None = None,
+) -> Request:
     """Build a write request with a JSON body. A mapping is sent as a merge patch (RFC 7396)."""
     model = None
     if isinstance(payload, BaseModel):

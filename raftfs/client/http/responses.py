@@ -50,14 +50,26 @@ _UNSATISFIED_RANGE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 _ERRORS_BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
     error.status: error
     for error in (
-        errors.InvalidRequest, errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.Conflict, errors.Pruned,
-        errors.PreconditionFailed, errors.TooLarge, errors.RangeNotSatisfiable, errors.Unavailable,
-        errors.DeadlineExceeded, errors.StorageFull,
+        errors.InvalidRequest,
+        errors.Unauthorized,
+        errors.Forbidden,
+        errors.NotFound,
+        errors.Conflict,
+        errors.Pruned,
+        errors.PreconditionFailed,
+        errors.TooLarge,
+        errors.RangeNotSatisfiable,
+        errors.Unavailable,
+        errors.DeadlineExceeded,
+        errors.StorageFull,
     )
 } | {
-    408: errors.DeadlineExceeded, 422: errors.InvalidRequest, 429: errors.Overloaded, 431: errors.TooLarge,
+    408: errors.DeadlineExceeded,
+    422: errors.InvalidRequest,
+    429: errors.Overloaded,
+    431: errors.TooLarge,
     502: errors.Unavailable,
-}  # fmt: skip
+}
 
 
 async def read_response(response: NodeResponse) -> bytes:

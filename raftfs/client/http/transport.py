@@ -284,9 +284,16 @@ class Transport:
         return headers
 
     def _attempt_as_caller(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
-        consume: Consumer[T], credentials: Credentials, *, direct: bool,
-    ) -> Awaitable[T]:  # fmt: skip
+        self,
+        request: Request,
+        headers: Mapping[str, str],
+        endpoint: str,
+        deadline: CallDeadline,
+        consume: Consumer[T],
+        credentials: Credentials,
+        *,
+        direct: bool,
+    ) -> Awaitable[T]:
         """Use the ``credentials`` with which the call began, unless the keeper of a session has newer ones."""
         if isinstance(self.credentials, Credentials):
             return self._attempt(request, headers, endpoint, deadline, consume, credentials, direct=direct)
@@ -295,9 +302,16 @@ class Transport:
         return self.credentials.attempt_in_session(request, attempt, fetch, deadline)
 
     async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
-        consume: Consumer[T], credentials: Credentials, *, direct: bool,
-    ) -> T:  # fmt: skip
+        self,
+        request: Request,
+        headers: Mapping[str, str],
+        endpoint: str,
+        deadline: CallDeadline,
+        consume: Consumer[T],
+        credentials: Credentials,
+        *,
+        direct: bool,
+    ) -> T:
         """Send a request once. With ``direct``, use a shorter timeout and forbid forwarding a write to the leader."""
         channel = self.channel
         headers = {**headers, **credentials.headers_for(endpoint)}
@@ -361,9 +375,15 @@ class Transport:
         return result
 
     async def _attempt_over_http(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
-        consume: Consumer[T], *, direct: bool = False,
-    ) -> T:  # fmt: skip
+        self,
+        request: Request,
+        headers: Mapping[str, str],
+        endpoint: str,
+        deadline: CallDeadline,
+        consume: Consumer[T],
+        *,
+        direct: bool = False,
+    ) -> T:
         start = 0 if request.upload is None else request.upload.offset
         body = request.body
         sender = None
@@ -543,17 +563,29 @@ class Transport:
         return StallWatch(self.channel.liveness, endpoint, servers, left_s, abandon, moved_s)
 
     def _extend_timeout_while_alive(
-        self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
-        watchdog: IdleWatchdog | None = None, *, direct: bool,
-    ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
+        self,
+        request: Request,
+        endpoint: str,
+        idle_s: float,
+        deadline: CallDeadline,
+        extend: Callable[[float], None],
+        watchdog: IdleWatchdog | None = None,
+        *,
+        direct: bool,
+    ) -> contextlib.AbstractContextManager[None]:
         """Return a context manager that extends an attempt's timeout beyond ``idle_s``: for a read while its server is
         alive, and for a write while its server replicates chunks. A HEAD is never slow, so it gets no extension."""
         if request.may_write_chunks:
             return LivenessWatch(
-                self.channel.liveness, endpoint, idle_s, ProbeResult.TRANSFERRING, deadline.end_s, extend,
+                self.channel.liveness,
+                endpoint,
+                idle_s,
+                ProbeResult.TRANSFERRING,
+                deadline.end_s,
+                extend,
                 on_transfer=partial(self._count_replication_as_progress, request, deadline),
                 moved_s=lambda: 0.0 if watchdog is None else watchdog.last_progress_s,
-            )  # fmt: skip
+            )
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return _NO_WATCH
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
@@ -586,9 +618,15 @@ class Transport:
         return await consume(response)
 
     async def _refresh_upload_offset(
-        self, request: Request, upload: ResumableUpload, endpoint: str, deadline: CallDeadline,
-        credentials: Credentials, *, direct: bool,
-    ) -> None:  # fmt: skip
+        self,
+        request: Request,
+        upload: ResumableUpload,
+        endpoint: str,
+        deadline: CallDeadline,
+        credentials: Credentials,
+        *,
+        direct: bool,
+    ) -> None:
         """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""
         if not upload.is_started:
             upload.is_started, upload.on_resume = True, None

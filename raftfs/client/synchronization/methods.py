@@ -194,10 +194,18 @@ class Sync(Namespace[C]):
         ]
         excluded = ExcludeRules(exclude).with_priority_patterns(internal_patterns)
         return await sync_two_way(
-            self._client, local, paths.normalize(remote), excluded,
-            dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
-            resync=resync, trash_days=trash_days,
-        )  # fmt: skip
+            self._client,
+            local,
+            paths.normalize(remote),
+            excluded,
+            dry_run=dry_run,
+            progress=progress,
+            concurrency=concurrency,
+            on_error=on_error,
+            max_delete=max_delete,
+            resync=resync,
+            trash_days=trash_days,
+        )
 
 
 class Snapshots(SnapshotCatalog[C]):

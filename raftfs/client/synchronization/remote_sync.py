@@ -121,9 +121,16 @@ class _RemoteSyncRun:
     """One run of ``sync.copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
-        self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions,
-        omissions: Omissions, *, since: StoreRevision | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        client: StoreCalls,
+        source: str,
+        other: StoreCalls,
+        target: str,
+        options: SyncOptions,
+        omissions: Omissions,
+        *,
+        since: StoreRevision | None = None,
+    ) -> None:
         self._client, self._source = client, source
         self._target_client, self._target = other, target
         self._options, self._since = options, since
@@ -312,7 +319,8 @@ class _RemoteSyncRun:
             run = list(group)
             start, length = run[0].start, sum(chunk.length for chunk in run)
             parts.append(
-                Slice(existing.path, start, length, self._target_revision, existing.revision) if is_held
+                Slice(existing.path, start, length, self._target_revision, existing.revision)
+                if is_held
                 else _RemoteFileRangeBody(self._client, entry.path, self._revision, start, length)
-            )  # fmt: skip
+            )
         return parts

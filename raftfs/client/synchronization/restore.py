@@ -38,9 +38,14 @@ _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
 _BATCH_BYTES_MAX: Final = min(limits.TRANSACTION_BODY_BYTES_MAX, limits.COMMAND_BYTES_MAX) // 2
 _PATH_ERRORS: Final = (
-    errors.ObjectLocked, errors.DirectoryNotEmpty, errors.AlreadyExists, errors.NotFound, errors.IsADirectory,
-    errors.NotADirectory, errors.Pruned,
-)  # fmt: skip
+    errors.ObjectLocked,
+    errors.DirectoryNotEmpty,
+    errors.AlreadyExists,
+    errors.NotFound,
+    errors.IsADirectory,
+    errors.NotADirectory,
+    errors.Pruned,
+)
 """Rejections that concern one path, and must not prevent the restore of the others."""
 
 

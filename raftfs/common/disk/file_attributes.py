@@ -54,9 +54,17 @@ _RFC_3339: Final = re.compile(
 )
 _DISPLAYABLE_MS: Final = range(-30_610_137_600_000, 253_402_214_400_000)  # the years 1000 to 9999, in every time zone
 
-_FILE_TYPES: Final = frozenset({
-    stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK,
-})  # fmt: skip
+_FILE_TYPES: Final = frozenset(
+    {
+        stat.S_IFREG,
+        stat.S_IFDIR,
+        stat.S_IFLNK,
+        stat.S_IFIFO,
+        stat.S_IFSOCK,
+        stat.S_IFCHR,
+        stat.S_IFBLK,
+    }
+)
 _SECOND_NS: Final = 10**9
 _INVALID_ID: Final = 2**32 - 1
 

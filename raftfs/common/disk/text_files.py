@@ -14,9 +14,12 @@ from typing import Final, TextIO
 from raftfs.common.redaction import redact
 
 _ENCODING_BY_BOM: Final = {
-    BOM_UTF32_LE: "utf-32", BOM_UTF32_BE: "utf-32", BOM_UTF16_LE: "utf-16", BOM_UTF16_BE: "utf-16",
+    BOM_UTF32_LE: "utf-32",
+    BOM_UTF32_BE: "utf-32",
+    BOM_UTF16_LE: "utf-16",
+    BOM_UTF16_BE: "utf-16",
     BOM_UTF8: "utf-8-sig",
-}  # fmt: skip
+}
 """The longest BOMs come first, because the BOM of UTF-32 starts with the BOM of UTF-16."""
 
 _ENCODING_BY_ZERO_BYTES: Final = {"0111": "utf-32-le", "1110": "utf-32-be", "0101": "utf-16-le", "1010": "utf-16-be"}

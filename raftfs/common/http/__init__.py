@@ -15,13 +15,13 @@ from raftfs.common.http.response import Response, json_response, problem_respons
 from raftfs.common.http.server import HttpServer
 
 __all__ = [
-           "HttpApp",
-           "HttpMetrics",
-           "HttpServer",
-           "Request",
-           "RequestBody",
-           "Response",
-           "ReverseProxies",
-           "json_response",
-           "problem_response",
-]  # fmt: skip
+    "HttpApp",
+    "HttpMetrics",
+    "HttpServer",
+    "Request",
+    "RequestBody",
+    "Response",
+    "ReverseProxies",
+    "json_response",
+    "problem_response",
+]

@@ -73,7 +73,7 @@ class RequestBody:
         "read_error",
         "replayable",
         "size",
-    )  # fmt: skip
+    )
 
     def __init__(
         self,

@@ -59,8 +59,19 @@ it to one file or archive and to one minute. It is accepted only for GET and HEA
 
 HOPS_MAX: Final = 3  # a frontend may be behind another frontend; more hops indicate a loop
 
-HOP_BY_HOP: Final = frozenset({"connection", "keep-alive", "proxy-authenticate", "proxy-authorization",
-                               "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"})  # fmt: skip
+HOP_BY_HOP: Final = frozenset(
+    {
+        "connection",
+        "keep-alive",
+        "proxy-authenticate",
+        "proxy-authorization",
+        "proxy-connection",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+    }
+)
 """Headers that apply to a single connection and are never forwarded (RFC 9110, 7.6.1)."""
 
 END_TO_END: Final = frozenset({"if-match", "if-none-match", "idempotency-key", "repr-digest", "range", "if-range",

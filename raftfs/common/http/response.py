@@ -47,9 +47,13 @@ class Response:
     __slots__ = ("body", "closes_connection", "headers", "on_sending", "status")
 
     def __init__(
-        self, body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None] = b"", *, status: int = 200,
-        headers: Mapping[str, str] | None = None, content_type: str | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None] = b"",
+        *,
+        status: int = 200,
+        headers: Mapping[str, str] | None = None,
+        content_type: str | None = None,
+    ) -> None:
         self.status, self.body, self.closes_connection = status, body, False
         self.headers: CIMultiDict[str] = CIMultiDict(headers or ())
         self.on_sending: Callable[[ClientPace], None] | None = None
@@ -107,6 +111,8 @@ def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool, t
     if transferring:
         headers[TRANSFERRING] = "true"
     return Response(
-        ("\n".join(lines) + "\n").encode(), status=200 if ok else 503, headers=headers,
+        ("\n".join(lines) + "\n").encode(),
+        status=200 if ok else 503,
+        headers=headers,
         content_type="text/plain; charset=utf-8",
-    )  # fmt: skip
+    )

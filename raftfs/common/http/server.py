@@ -65,11 +65,19 @@ class HttpServer:
     """
 
     def __init__(
-        self, app: HttpApp, address: str, *, tls: Contexts | None = None, grace_s: float = 5.0,
-        connections_max: int | None = None, keep_alive_s: float = KEEP_ALIVE_S, proxies: ReverseProxies = NO_PROXIES,
-        dispatcher: RequestDispatcher | None = None, fast_path: FastPathHandler | None = None,
+        self,
+        app: HttpApp,
+        address: str,
+        *,
+        tls: Contexts | None = None,
+        grace_s: float = 5.0,
+        connections_max: int | None = None,
+        keep_alive_s: float = KEEP_ALIVE_S,
+        proxies: ReverseProxies = NO_PROXIES,
+        dispatcher: RequestDispatcher | None = None,
+        fast_path: FastPathHandler | None = None,
         admission_policy: AdmissionPolicy | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._app, self._proxies = app, proxies
         # The fast path does not support a reverse proxy's path prefix.
         self._fast_path = None if proxies.path_prefix or _is_fast_path_off() else fast_path

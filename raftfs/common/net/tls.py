@@ -74,9 +74,13 @@ class LoadedContexts(NamedTuple):
 
 
 def server_context(
-    cert: Path, key: Path, *, ca: Path | None = None, need: bool = True,
+    cert: Path,
+    key: Path,
+    *,
+    ca: Path | None = None,
+    need: bool = True,
     lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
-) -> ssl.SSLContext:  # fmt: skip
+) -> ssl.SSLContext:
     """Return a context for accepting connections. With ``ca``, clients must present a certificate from that CA, or may
     connect without one if ``need`` is False. Raises OSError, including ssl.SSLError."""
     context = _AlertCapturingContext(ssl.PROTOCOL_TLS_SERVER)
@@ -100,9 +104,12 @@ def verifying_context(ca: Path | str | None = None) -> ssl.SSLContext:
 
 
 def client_context(
-    ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
-    *, lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
-) -> ssl.SSLContext:  # fmt: skip
+    ca: Path | None = None,
+    cert: Path | None = None,
+    key: Path | None = None,
+    *,
+    lowest: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2,
+) -> ssl.SSLContext:
     """Return a context for connecting to servers. A server must present a certificate for its host name from ``ca``, or
     from the system's CAs if ``ca`` is None. ``cert`` is the client certificate; its key is in ``key`` or in the same
     file. Raises OSError, including ssl.SSLError."""
@@ -197,9 +204,13 @@ class _AlertCapturingSSLObject(ssl.SSLObject):
 
 class _AlertCapturingContext(ssl.SSLContext):
     def wrap_bio(
-        self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_side: bool = False,
-        server_hostname: str | bytes | None = None, session: ssl.SSLSession | None = None,
-    ) -> ssl.SSLObject:  # fmt: skip
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
         wrapped = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
         assert isinstance(wrapped, _AlertCapturingSSLObject)
         wrapped.outgoing = outgoing

@@ -132,13 +132,20 @@ class LivenessWatch:
         "_silence_s",
         "_started_s",
         "_timer",
-    )  # fmt: skip
+    )
 
     def __init__(
-        self, liveness: LivenessProber, server: str, silence_s: float, needed: ProbeResult, deadline_s: float,
-        extend: Callable[[float], None], *, on_transfer: Callable[[], None] | None = None,
+        self,
+        liveness: LivenessProber,
+        server: str,
+        silence_s: float,
+        needed: ProbeResult,
+        deadline_s: float,
+        extend: Callable[[float], None],
+        *,
+        on_transfer: Callable[[], None] | None = None,
         moved_s: Callable[[], float] = lambda: 0.0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._started_s = now_s = asyncio.get_running_loop().time()
         self._on_transfer, self._last_progress_s = on_transfer, moved_s
         self._latest_s = now_s + max(silence_s, (deadline_s - now_s) * _DEADLINE_FRACTION)

@@ -128,10 +128,17 @@ class MultiplexedPool:
         return pooled if pooled is not None and pooled.tls is tls and not pooled.connection.closed else None
 
     async def send(
-        self, node: str, tls: TlsSetting, method: str, target: str, headers: CIMultiDict[str], body: bytes,
-        send_http: Callable[[], Awaitable[NodeResponse]], on_reached: Callable[[], None] | None = None,
+        self,
+        node: str,
+        tls: TlsSetting,
+        method: str,
+        target: str,
+        headers: CIMultiDict[str],
+        body: bytes,
+        send_http: Callable[[], Awaitable[NodeResponse]],
+        on_reached: Callable[[], None] | None = None,
         pending: asyncio.Future[FramedResponse] | None = None,
-    ) -> NodeResponse:  # fmt: skip
+    ) -> NodeResponse:
         """Send a request and return its response, falling back to ``send_http`` if it cannot be multiplexed.
         ``on_reached`` is called before the first byte is sent on a multiplexed connection. ``pending`` is the future of
         the response, if the request has already been sent on one. Raises aiohttp.ClientConnectionError."""
@@ -205,9 +212,12 @@ async def _connect_and_upgrade(node: str, tls: TlsSetting, ip: str, protocol: st
     url, reader = URL(node), asyncio.StreamReader()
     used_tls = tls if url.scheme == "https" else None
     transport, _ = await asyncio.get_running_loop().create_connection(
-        lambda: asyncio.StreamReaderProtocol(reader), ip, url.port or 0, ssl=used_tls,
+        lambda: asyncio.StreamReaderProtocol(reader),
+        ip,
+        url.port or 0,
+        ssl=used_tls,
         server_hostname=url.host if used_tls else None,
-    )  # fmt: skip
+    )
     try:
         host = f"Host: {url.host_port_subcomponent}\r\n"
         transport.write(
@@ -253,10 +263,16 @@ class MultiplexedConnection:
         return len(self._callbacks) >= limits.FRAMED_REQUESTS_MAX
 
     async def request(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes,
-        on_reached: Callable[[], None] | None = None, deadline: ResponseDeadline | None = None, key: str = "",
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes,
+        on_reached: Callable[[], None] | None = None,
+        deadline: ResponseDeadline | None = None,
+        key: str = "",
         write: FramedWrite | None = None,
-    ) -> BufferedResponse | None:  # fmt: skip
+    ) -> BufferedResponse | None:
         """Send a request and return its response, or None if either does not fit into a frame. Raises
         aiohttp.ClientConnectionError, or TimeoutError at the ``deadline``."""
         try:
@@ -271,10 +287,18 @@ class MultiplexedConnection:
         )
 
     def start_request(
-        self, method: str, target: str, headers: msgspec.Raw, body: bytes, on_response: ResponseCallback,
-        on_reached: Callable[[], None] | None = None, key: str = "", *, accepts_entry: bool = False,
+        self,
+        method: str,
+        target: str,
+        headers: msgspec.Raw,
+        body: bytes,
+        on_response: ResponseCallback,
+        on_reached: Callable[[], None] | None = None,
+        key: str = "",
+        *,
+        accepts_entry: bool = False,
         write: FramedWrite | None = None,
-    ) -> int | None:  # fmt: skip
+    ) -> int | None:
         """Send a request and return its number, or None if it does not fit into a frame. ``on_response`` is called
         once, later, unless ``response_future`` replaces it. The other arguments are as in ``FramedRequest``."""
         is_long = len(body) > limits.FRAMED_REQUEST_BYTES_MAX

@@ -59,9 +59,14 @@ def classify_no_response(*, connected: bool, sent: bool, write: bool = True) -> 
 
 
 def classify_response(
-    status: int, code: str | None, outcome: str | None, *, retried: Container[str | None],
-    has_key: bool = True, write: bool = True,
-) -> AttemptClassification:  # fmt: skip
+    status: int,
+    code: str | None,
+    outcome: str | None,
+    *,
+    retried: Container[str | None],
+    has_key: bool = True,
+    write: bool = True,
+) -> AttemptClassification:
     """Classify an attempt that got a response. ``retried`` holds the error codes that the caller retries. ``has_key``
     is True if the cluster records the outcome under an idempotency key, which excludes the parts of an upload."""
     retryable = code in retried

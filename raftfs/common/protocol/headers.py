@@ -9,9 +9,11 @@ from typing import Final
 from urllib.parse import quote
 
 ENTRY_HEADERS: Final = {
-    "created_ms": "Raftfs-Created-Ms", "modified_ms": "Raftfs-Modified-Ms", "inode": "Raftfs-Inode",
+    "created_ms": "Raftfs-Created-Ms",
+    "modified_ms": "Raftfs-Modified-Ms",
+    "inode": "Raftfs-Inode",
     "contents_revision": "Raftfs-Contents-Revision",
-}  # fmt: skip
+}
 """Headers for the entry fields that standard HTTP lacks. All values are integers; older servers omit the last two."""
 
 FILE_ID: Final = "Raftfs-File-Id"  # absent if equal to the revision of the contents
@@ -40,8 +42,10 @@ ANCESTORS_REVISION: Final = "Raftfs-Ancestors-Revision"
 thus its mode or owner, after this revision."""
 
 OBJECT_LOCK_HEADERS: Final = {
-    "mode": "Raftfs-Retention-Mode", "retain_until_ms": "Raftfs-Retain-Until-Ms", "legal_hold": "Raftfs-Legal-Hold",
-}  # fmt: skip
+    "mode": "Raftfs-Retention-Mode",
+    "retain_until_ms": "Raftfs-Retain-Until-Ms",
+    "legal_hold": "Raftfs-Legal-Hold",
+}
 """Headers for the fields of an entry's ``object_lock``. A version that has one always has the last header."""
 
 PUBLIC: Final = "Raftfs-Public"  # "true", or absent

@@ -65,9 +65,13 @@ def add_step(
 
 
 def _add_version(
-    tx: Transaction, path: str, step: WriteCurrent | Insert, record: VersionRecord, data: bytes | SeekableBody,
+    tx: Transaction,
+    path: str,
+    step: WriteCurrent | Insert,
+    record: VersionRecord,
+    data: bytes | SeekableBody,
     lock: VersionObjectLock | None,
-) -> None:  # fmt: skip
+) -> None:
     times = {"created_ms": _created_ms(record), "modified_ms": record.modified_ms}
     conditions = dict[str, object]()
     if isinstance(step, Insert):

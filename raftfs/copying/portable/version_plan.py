@@ -147,9 +147,13 @@ class KeyPlanner:
     ``undeletable``: likewise, the revisions of entries."""
 
     def __init__(
-        self, records: Sequence[VersionRecord], present: KeyHistory, options: PlanOptions,
-        failed: Collection[int | None], undeletable: Collection[int],
-    ) -> None:  # fmt: skip
+        self,
+        records: Sequence[VersionRecord],
+        present: KeyHistory,
+        options: PlanOptions,
+        failed: Collection[int | None],
+        undeletable: Collection[int],
+    ) -> None:
         self._path = present.path
         self._records = records
         self._present = present

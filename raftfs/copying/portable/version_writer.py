@@ -42,10 +42,18 @@ _ROUNDS_MAX: Final = 8  # of looking a path up and changing it; more are needed 
 
 _SOURCE_ERRORS: Final = (errors.NotFound, errors.Pruned, errors.CorruptData, errors.ChunkUnavailable)
 _VERSION_ERRORS: Final = (
-    *_SOURCE_ERRORS, errors.InvalidRequest, errors.InvalidPath, errors.TooLarge, errors.Conflict, errors.AlreadyExists,
-    errors.NotADirectory, errors.IsADirectory, errors.PreconditionFailed, errors.ObjectLocked,
+    *_SOURCE_ERRORS,
+    errors.InvalidRequest,
+    errors.InvalidPath,
+    errors.TooLarge,
+    errors.Conflict,
+    errors.AlreadyExists,
+    errors.NotADirectory,
+    errors.IsADirectory,
+    errors.PreconditionFailed,
+    errors.ObjectLocked,
     errors.ObjectLockNotEnabled,
-)  # fmt: skip
+)
 
 
 class Content(NamedTuple):

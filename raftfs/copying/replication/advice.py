@@ -139,10 +139,11 @@ def source_mismatch_error(request: FollowArgs, marker: Marker, source: FollowSta
             f"{marker.source}, so it appears to be a different cluster with the same name"
         )
     back = (
-        "" if request.is_target_a_bucket else
-        f"If the source was restored from a backup, keep the target's files with {request.promote_command()} and then "
-        f"{request.swapped_roles.failback_command()}. "
-    )  # fmt: skip
+        ""
+        if request.is_target_a_bucket
+        else f"If the source was restored from a backup, keep the target's files with {request.promote_command()} "
+        f"and then {request.swapped_roles.failback_command()}. "
+    )
     return Conflict(f"{what}. Check --from. {back}To replicate from this source instead, {request.reseed_hint()}")
 
 
@@ -155,9 +156,10 @@ def paths_mismatch_error(request: FollowArgs, marker: Marker) -> Conflict:
 
 def source_lost_changes_error(request: FollowArgs, marker: Marker) -> Diverged:
     keep = (
-        "Copy the objects that you need out of the bucket" if request.is_target_a_bucket else
-        f"Keep them with {request.promote_command()} and then {request.swapped_roles.failback_command()}"
-    )  # fmt: skip
+        "Copy the objects that you need out of the bucket"
+        if request.is_target_a_bucket
+        else f"Keep them with {request.promote_command()} and then {request.swapped_roles.failback_command()}"
+    )
     return Diverged(
         "the source has lost changes that the target already replicated (up to revision "
         f"{marker.bookmark.revision}), probably in a recovery or a rollback. {keep}, or discard them with "

@@ -57,8 +57,9 @@ class LagMeter:
                     self._pending.popleft()
                 return Lag(
                     seconds=_age_s(self._pending[0].time_ms) if self._pending else 0,
-                    revisions=sum(one.revisions for one in self._pending), bytes=sum(one.size for one in self._pending),
-                )  # fmt: skip
+                    revisions=sum(one.revisions for one in self._pending),
+                    bytes=sum(one.size for one in self._pending),
+                )
         size = await _total_bytes(self._source, marker.paths) - (
             0 if target is None else await _total_bytes(target, marker.paths)
         )
@@ -138,9 +139,12 @@ async def report_lag(cluster: AsyncClient, source: str, target: str, lag: Lag | 
 
 @asynccontextmanager
 async def periodic_lag_reports(
-    source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker],
+    source: AsyncClient,
+    target: AsyncClient | None,
+    name: str,
+    marker: Callable[[], Marker],
     failures: Callable[[], Iterable[FailedPath] | None],
-) -> AsyncIterator[None]:  # fmt: skip
+) -> AsyncIterator[None]:
     """Report the lag to both clusters periodically during the ``with`` block, and once more at its end. ``target`` is
     None for a bucket. ``name`` is the target's cluster ID or URL."""
 

@@ -57,11 +57,20 @@ _DEFAULT_JOBS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
 
 
 async def follow(
-    source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *,
-    rates: Sequence[ScheduledRateLimit] = (), jobs: int = _DEFAULT_JOBS, extras: Collection[str] | None = None,
-    compare: bool = False, once: bool = False, change_paths: bool = False, reseed: bool = False,
-    delete_before: bool = False, without: Collection[str] = (),
-) -> Marker:  # fmt: skip
+    source: AsyncClient,
+    target: AsyncClient,
+    tops: Iterable[StorePath] = ("/",),
+    *,
+    rates: Sequence[ScheduledRateLimit] = (),
+    jobs: int = _DEFAULT_JOBS,
+    extras: Collection[str] | None = None,
+    compare: bool = False,
+    once: bool = False,
+    change_paths: bool = False,
+    reseed: bool = False,
+    delete_before: bool = False,
+    without: Collection[str] = (),
+) -> Marker:
     """Replicate the paths ``tops`` from ``source`` to ``target`` until the target is promoted, then return its marker.
     Wait while another replicator holds the lease or a cluster is unreachable.
 

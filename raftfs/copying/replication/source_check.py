@@ -33,9 +33,13 @@ def is_marker_source(marker: Marker | None, cluster: FollowStatus) -> bool:
 
 
 async def verify_source(
-    source: AsyncClient, marker: Marker, request: advice.FollowArgs, origin_check: OriginCheck | None, *,
+    source: AsyncClient,
+    marker: Marker,
+    request: advice.FollowArgs,
+    origin_check: OriginCheck | None,
+    *,
     accepts_loss: bool = False,
-) -> Marker:  # fmt: skip
+) -> Marker:
     """Return the marker with the source's identity and timeline filled in. Raises Conflict if it names another cluster,
     and Diverged if the source has lost changes, unless ``accepts_loss`` is set."""
     status = await read_status(source)

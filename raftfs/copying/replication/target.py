@@ -141,11 +141,17 @@ class Standby:
         return self.copy_marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def commit(
-        self, marker: Marker, txn: Transaction | None = None, *, is_hidden: bool | None = None,
-        copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
-        failures: list[FailedPath] | None = None, progress: Progress | None = None,
+        self,
+        marker: Marker,
+        txn: Transaction | None = None,
+        *,
+        is_hidden: bool | None = None,
+        copied: Copied | None = None,
+        dates: Sequence[tuple[int, int, int]] = (),
+        failures: list[FailedPath] | None = None,
+        progress: Progress | None = None,
         directories: list[DirectoryTimes] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Commit ``txn`` and the new marker atomically. The status fields ``is_hidden``, ``copied``, ``failures`` and
         ``progress`` are unchanged if None. Raises PreconditionFailed if another replicator has changed the marker."""
         before, txn = self.status, txn or Transaction()
@@ -153,13 +159,26 @@ class Standby:
         if before.progress is None:
             progress = None
         txn.marker = MarkerChange(
-            if_match=before.version, marker=marker, is_hidden=is_hidden, copied=copied, dates=[*dates],
-            failures=failures, progress=progress, directories=directories,
-        )  # fmt: skip
+            if_match=before.version,
+            marker=marker,
+            is_hidden=is_hidden,
+            copied=copied,
+            dates=[*dates],
+            failures=failures,
+            progress=progress,
+            directories=directories,
+        )
         newest = (await self.client.commit(txn)).revision
-        self.status = before.model_copy(update={
-            "marker": marker, "version": before.version + 1, "is_hidden": is_hidden, "newest": newest,
-            "shown": before.shown if is_hidden else newest, "copied": copied or before.copied,
-            "is_read_only": is_hidden or not marker.is_promoted,
-            "failures": before.failures if failures is None else failures, "progress": progress or before.progress,
-        })  # fmt: skip
+        self.status = before.model_copy(
+            update={
+                "marker": marker,
+                "version": before.version + 1,
+                "is_hidden": is_hidden,
+                "newest": newest,
+                "shown": before.shown if is_hidden else newest,
+                "copied": copied or before.copied,
+                "is_read_only": is_hidden or not marker.is_promoted,
+                "failures": before.failures if failures is None else failures,
+                "progress": progress or before.progress,
+            }
+        )

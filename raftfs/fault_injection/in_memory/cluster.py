@@ -75,10 +75,18 @@ class InProcessCluster:
     is the leader until a test calls ``cluster.log.set_leader``."""
 
     def __init__(
-        self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
-        verify: str = "always", cluster_id: str = "test", version: int = FORMAT_VERSION,
-        backup_recipients: Sequence[str] = (), formats: Mapping[int, Rules] = RULES,
-    ) -> None:  # fmt: skip
+        self,
+        path: Path,
+        *,
+        nodes: int = 3,
+        deadline_s: float = 5.0,
+        auth: AuthConfig | None = None,
+        verify: str = "always",
+        cluster_id: str = "test",
+        version: int = FORMAT_VERSION,
+        backup_recipients: Sequence[str] = (),
+        formats: Mapping[int, Rules] = RULES,
+    ) -> None:
         ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
         members = [
             MemberConfig(id=name, peer=f"127.0.0.1:{ports[nodes + i]}", url=f"http://127.0.0.1:{ports[i]}")

@@ -197,9 +197,12 @@ class FakeLog:
     """
 
     def __init__(
-        self, network: FakeNetwork, machines: Mapping[str, StateMachine], leader: str,
+        self,
+        network: FakeNetwork,
+        machines: Mapping[str, StateMachine],
+        leader: str,
         configuration: Configuration | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.network, self.machines = network, machines
         self.leader: str | None = leader
         self.term = 1
@@ -390,6 +393,11 @@ class FakeConsensus:
             if peer != self._me
         }
         return ConsensusStatus(
-            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._can_reach_leader(),
+            self.term,
+            self.leader_id,
+            self.is_leader,
+            self.commit_index,
+            self.applied_index,
+            self._can_reach_leader(),
             peers,
-        )  # fmt: skip
+        )

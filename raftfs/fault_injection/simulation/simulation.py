@@ -293,22 +293,38 @@ class Simulation:
             machine = SimMachine(loop, root / name, rng)
             machine.disk.unsynced_suffix, machine.disk.skips_name = self._plant.forgets, self._plant.forgets_names
             return SimNode(
-                self._create_node_config(name, root / name, members), machine, self._network, self._oracle, parts,
-                sizes, flows, self._trace, roster=self._plant.roster, checks_uuids=self._reconfigures,
-                patch_state=self._plant.machine, patch_service=self._plant.service,
+                self._create_node_config(name, root / name, members),
+                machine,
+                self._network,
+                self._oracle,
+                parts,
+                sizes,
+                flows,
+                self._trace,
+                roster=self._plant.roster,
+                checks_uuids=self._reconfigures,
+                patch_state=self._plant.machine,
+                patch_service=self._plant.service,
                 store=self._plant.store if has_chunks else EmptyChunkStore,
-            )  # fmt: skip
+            )
 
         for name in self._names:
             self._nodes[name] = create_node(name, members, self._new_rng())
         paths = [f"/file{number}" for number in range(rng.choice((1, 2, 3)))]
         self._clients = [
             SimClient(
-                f"c{number + 1}", loop, self._nodes, self._oracle, self._client_net, self._new_rng(), self._trace,
-                paths, idempotency_keys=self._plant.idempotency_keys,
+                f"c{number + 1}",
+                loop,
+                self._nodes,
+                self._oracle,
+                self._client_net,
+                self._new_rng(),
+                self._trace,
+                paths,
+                idempotency_keys=self._plant.idempotency_keys,
             )
             for number in range(0 if self._plant.retains else rng.choice((3, 4, 5)))
-        ]  # fmt: skip
+        ]
         self._clients += self._create_workload_clients(paths)
         plant = self._plant
         self._fault_scheduler = FaultScheduler(
@@ -327,10 +343,15 @@ class Simulation:
         if self._reconfigures:
             own = self._membership_rng
             self._membership = MembershipOperator(
-                loop, self._nodes, self._network, own, self._trace,
-                lambda name, members: create_node(name, members, random.Random(own.random())), self._plant.changes,
+                loop,
+                self._nodes,
+                self._network,
+                own,
+                self._trace,
+                lambda name, members: create_node(name, members, random.Random(own.random())),
+                self._plant.changes,
                 allow_direct=not self._has_large_files,
-            )  # fmt: skip
+            )
 
     def _create_node_config(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeConfig:
         settings = NodeConfig(

@@ -29,9 +29,14 @@ class SingleFaultScenarios:
     """Scenarios for an idle cluster. ``run`` runs the named or a random one, and may raise ``Violation``."""
 
     def __init__(
-        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random, times: RaftTimes,
+        self,
+        loop: SimLoop,
+        nodes: dict[str, SimNode],
+        network: SimNetwork,
+        rng: random.Random,
+        times: RaftTimes,
         trace: Callable[..., None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop, self._nodes, self._network, self._rng, self._trace = loop, nodes, network, rng, trace
         self._election_timeout_min_s = times.election_timeout_ms_min / 1000
         self._election_timeout_max_s = times.election_timeout_ms_max / 1000

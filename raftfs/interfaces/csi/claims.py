@@ -87,9 +87,13 @@ def check_claim(claim: Object, storage_class: Object) -> VolumeRequest:
         name = storage_class["metadata"]["name"]
         raise InvalidRequest(f"{error}. Correct the StorageClass {name}; this claim is then retried") from None
     return VolumeRequest(
-        volume_id_for(claim), meta["namespace"], meta["name"], parse_size(requested_size(claim)), attributes,
+        volume_id_for(claim),
+        meta["namespace"],
+        meta["name"],
+        parse_size(requested_size(claim)),
+        attributes,
         meta.get("annotations", {}).get(RESTORE_FROM),
-    )  # fmt: skip
+    )
 
 
 def _directory_attributes(parameters: Mapping[str, str]) -> dict[str, str]:

@@ -174,9 +174,15 @@ class Kubernetes:
 
     @contextlib.asynccontextmanager
     async def _request(
-        self, method: str, path: str, body: Object | None = None, *, query: Mapping[str, str] | None = None,
-        content_type: str = "application/json", timeout_s: float = limits.KUBERNETES_REQUEST_S,
-    ) -> AsyncIterator[aiohttp.ClientResponse]:  # fmt: skip
+        self,
+        method: str,
+        path: str,
+        body: Object | None = None,
+        *,
+        query: Mapping[str, str] | None = None,
+        content_type: str = "application/json",
+        timeout_s: float = limits.KUBERNETES_REQUEST_S,
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
         try:
             token = redact(self._token_file.read_text().strip())  # for each request, because the kubelet rotates it
             async with self._session.request(

@@ -38,9 +38,16 @@ _LOCAL_COPY_DELAY_S: Final = 5.0  # on unmount, before local copies of unsaved f
 _UNMOUNT_TIMEOUT_S: Final = 30.0
 _UNMOUNT_RETRY_DELAY_S: Final = 0.5
 _PERMISSIONS_TTL_S: Final = 10.0  # while no program changes anything
-_CLOSING_OPCODES: Final = frozenset({
-    Opcode.FLUSH, Opcode.RELEASE, Opcode.RELEASEDIR, Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.DESTROY,
-})  # fmt: skip
+_CLOSING_OPCODES: Final = frozenset(
+    {
+        Opcode.FLUSH,
+        Opcode.RELEASE,
+        Opcode.RELEASEDIR,
+        Opcode.FORGET,
+        Opcode.BATCH_FORGET,
+        Opcode.DESTROY,
+    }
+)
 
 
 class FileSystem:
@@ -73,23 +80,47 @@ class FileSystem:
     def handlers(self) -> Mapping[int, Handler]:
         """Return the handlers by opcode. Those that modify files check the mount's permissions first."""
         view, names, files, metadata = self._view, self._names, self._files, self._metadata
-        return view.permissions.add_permission_checks({
-            Opcode.LOOKUP: view.look_up, Opcode.GETATTR: view.get_attributes, Opcode.SETATTR: self._handle_setattr,
-            Opcode.FORGET: self._handle_forget, Opcode.BATCH_FORGET: self._handle_batch_forget,
-            Opcode.CREATE: names.create, Opcode.MKNOD: names.mknod, Opcode.MKDIR: names.mkdir,
-            Opcode.SYMLINK: names.symlink, Opcode.LINK: self._links.link, Opcode.READLINK: self._read_link,
-            Opcode.UNLINK: names.unlink, Opcode.RMDIR: names.rmdir,
-            Opcode.RENAME: names.rename, Opcode.RENAME2: names.rename_with_flags,
-            Opcode.OPEN: files.open, Opcode.READ: files.read, Opcode.WRITE: files.write, Opcode.FLUSH: files.flush,
-            Opcode.FSYNC: files.fsync, Opcode.RELEASE: files.release, Opcode.FALLOCATE: files.fallocate,
-            Opcode.COPY_FILE_RANGE: files.copy_file_range,
-            Opcode.GETLK: files.get_lock, Opcode.SETLK: files.set_lock, Opcode.SETLKW: files.wait_for_lock,
-            Opcode.OPENDIR: self._open_directory, Opcode.READDIR: self._read_directory,
-            Opcode.READDIRPLUS: self._read_directory_plus, Opcode.RELEASEDIR: self._release_directory,
-            Opcode.GETXATTR: metadata.get_xattr, Opcode.SETXATTR: metadata.set_xattr,
-            Opcode.LISTXATTR: metadata.list_xattrs, Opcode.REMOVEXATTR: metadata.remove_xattr,
-            Opcode.STATFS: self._statfs.handle, Opcode.FSYNCDIR: self._fsync_directory, Opcode.DESTROY: _reply_empty,
-        })  # fmt: skip
+        return view.permissions.add_permission_checks(
+            {
+                Opcode.LOOKUP: view.look_up,
+                Opcode.GETATTR: view.get_attributes,
+                Opcode.SETATTR: self._handle_setattr,
+                Opcode.FORGET: self._handle_forget,
+                Opcode.BATCH_FORGET: self._handle_batch_forget,
+                Opcode.CREATE: names.create,
+                Opcode.MKNOD: names.mknod,
+                Opcode.MKDIR: names.mkdir,
+                Opcode.SYMLINK: names.symlink,
+                Opcode.LINK: self._links.link,
+                Opcode.READLINK: self._read_link,
+                Opcode.UNLINK: names.unlink,
+                Opcode.RMDIR: names.rmdir,
+                Opcode.RENAME: names.rename,
+                Opcode.RENAME2: names.rename_with_flags,
+                Opcode.OPEN: files.open,
+                Opcode.READ: files.read,
+                Opcode.WRITE: files.write,
+                Opcode.FLUSH: files.flush,
+                Opcode.FSYNC: files.fsync,
+                Opcode.RELEASE: files.release,
+                Opcode.FALLOCATE: files.fallocate,
+                Opcode.COPY_FILE_RANGE: files.copy_file_range,
+                Opcode.GETLK: files.get_lock,
+                Opcode.SETLK: files.set_lock,
+                Opcode.SETLKW: files.wait_for_lock,
+                Opcode.OPENDIR: self._open_directory,
+                Opcode.READDIR: self._read_directory,
+                Opcode.READDIRPLUS: self._read_directory_plus,
+                Opcode.RELEASEDIR: self._release_directory,
+                Opcode.GETXATTR: metadata.get_xattr,
+                Opcode.SETXATTR: metadata.set_xattr,
+                Opcode.LISTXATTR: metadata.list_xattrs,
+                Opcode.REMOVEXATTR: metadata.remove_xattr,
+                Opcode.STATFS: self._statfs.handle,
+                Opcode.FSYNCDIR: self._fsync_directory,
+                Opcode.DESTROY: _reply_empty,
+            }
+        )
 
     def handlers_after_rollback(self) -> Mapping[int, Handler]:
         """Return the handlers to use after the store's history has diverged: programs can close their files, and the

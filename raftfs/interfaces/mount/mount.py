@@ -129,10 +129,17 @@ class Mount:
             validator = CacheValidator(store, tree)
             owner = self._owner.inheriting_setgid(tree.root)
             view = CachedView(
-                store, tree, owner, validator, self._invalidate_pages, self._invalidate_root_attributes,
-                lambda number: self._channel.invalidate_attributes_now(number), writes_back=self._writes_back,
-                copies_links=self._copies_links, has_soft_stat=self._has_soft_stat,
-            )  # fmt: skip
+                store,
+                tree,
+                owner,
+                validator,
+                self._invalidate_pages,
+                self._invalidate_root_attributes,
+                lambda number: self._channel.invalidate_attributes_now(number),
+                writes_back=self._writes_back,
+                copies_links=self._copies_links,
+                has_soft_stat=self._has_soft_stat,
+            )
             self._view = view
             locks = FileLockManager(view)
             stack.push_async_callback(locks.close)

@@ -367,10 +367,18 @@ class MountClient(AsyncClient):
         """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
         Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
         lease.check()
-        return await self._post_and_return_revision("/v1/locks", LockRequest(
-            **target._asdict(), type=requested.kind, lease=lease.name, token=lease.token, owner=requested.owner,
-            start=requested.start, stop=requested.stop,
-        ))  # fmt: skip
+        return await self._post_and_return_revision(
+            "/v1/locks",
+            LockRequest(
+                **target._asdict(),
+                type=requested.kind,
+                lease=lease.name,
+                token=lease.token,
+                owner=requested.owner,
+                start=requested.start,
+                stop=requested.stop,
+            ),
+        )
 
     async def delegate(self, target: FileLockTarget, lease: HeldLease, number: int) -> StoreRevision | None:
         """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
@@ -382,10 +390,14 @@ class MountClient(AsyncClient):
     ) -> None:
         """Return a delegation to the store if it still exists. Raise LeaseLost if the lease has ended. ``locks``
         replaces the lease's locks on the file; None leaves the store's record of them unchanged."""
-        decided = None if locks is None else [
-            DelegatedLock(type="write" if kind == "write" else "read", owner=owner, start=start, stop=stop)
-            for owner, kind, start, stop in locks
-        ]  # fmt: skip
+        decided = (
+            None
+            if locks is None
+            else [
+                DelegatedLock(type="write" if kind == "write" else "read", owner=owner, start=start, stop=stop)
+                for owner, kind, start, stop in locks
+            ]
+        )
         body = DelegationReturn(**target._asdict(), lease=lease.name, token=lease.token, number=number, locks=decided)
         await self._post_and_return_revision("/v1/delegations/return", body)
 

@@ -152,17 +152,29 @@ class Writeback:
         return self._unsaved.can_retain_more()
 
     async def create_deferred(
-        self, parent: Inode, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None,
+        self,
+        parent: Inode,
+        name: str,
+        kind: EntryType,
+        metadata: dict[str, str],
+        content_type: str | None = None,
         lease: HeldLease | None = None,
-    ) -> Inode:  # fmt: skip
+    ) -> Inode:
         """Queue a new file or directory, first saving the queue if it is full. ``lease``: for an SQLite journal."""
         if len(self._queued) - len(self._rejections) > _QUEUED_FILES_MAX:
             await self._save_inodes([node for node in self._queued if self._is_past_retry_backoff(node)])
         now_ms = time.time_ns() // 10**6
         entry = Entry(
-            path=paths.normalize(self._view.child_path(parent, name)), name=name, type=kind, size=0, revision=0,
-            created_ms=now_ms, modified_ms=now_ms, metadata=metadata, content_type=content_type,
-        )  # fmt: skip
+            path=paths.normalize(self._view.child_path(parent, name)),
+            name=name,
+            type=kind,
+            size=0,
+            revision=0,
+            created_ms=now_ms,
+            modified_ms=now_ms,
+            metadata=metadata,
+            content_type=content_type,
+        )
         node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, StoreRevision(0)))
         self._touch_directory(parent)
         self._queued[node] = asyncio.get_running_loop().time()
@@ -365,11 +377,16 @@ class Writeback:
             result = next(results)
             if item.node.is_directory:
                 result = next(results)
-            entry = item.node.entry.model_copy(update={
-                "path": item.path, "size": result.size, "revision": result.revision,
-                "contents_revision": result.revision, "file_id": None if item.node.is_directory else result.revision,
-                "metadata": apply_metadata_changes(item.node.entry.metadata, item.changes),
-            })  # fmt: skip
+            entry = item.node.entry.model_copy(
+                update={
+                    "path": item.path,
+                    "size": result.size,
+                    "revision": result.revision,
+                    "contents_revision": result.revision,
+                    "file_id": None if item.node.is_directory else result.revision,
+                    "metadata": apply_metadata_changes(item.node.entry.metadata, item.changes),
+                }
+            )
             self._mark_saved(item, EntryAtRevision(entry, committed.revision))
 
     async def _resolve_rejection(self, item: _BatchItem, error: RaftfsError) -> None:

@@ -44,9 +44,13 @@ class VerifiedBody:
     """
 
     def __init__(
-        self, request: S3Request, signer: Signer, payload: str, algorithm: str | None = None,
+        self,
+        request: S3Request,
+        signer: Signer,
+        payload: str,
+        algorithm: str | None = None,
         source: AsyncIterator[bytes] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._body, self._source, self._signer, self._payload = request.body, source, signer, payload
         self._streaming_mode = _STREAMING_MODES.get(payload)
         if self._streaming_mode is None and payload != UNSIGNED_PAYLOAD and not _SHA256_HEX.fullmatch(payload):

@@ -65,10 +65,19 @@ class S3Call:
     """
 
     def __init__(
-        self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
-        buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient, probe: GatewayClient,
-    ) -> None:  # fmt: skip
+        self,
+        request: S3Request,
+        store: GatewayClient,
+        anonymous_store: GatewayClient,
+        signer: Signer,
+        payload: str,
+        buckets: BucketSettingsCache,
+        settings: S3GatewaySettings,
+        defer: Callable[[Coroutine[None, None, None]], None],
+        receivers: Mapping[str, DeliveryPositionFile],
+        gateway_store: GatewayClient,
+        probe: GatewayClient,
+    ) -> None:
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
         self.anonymous_store, self.receivers, self.gateway_store = anonymous_store, receivers, gateway_store
         self.probe = probe

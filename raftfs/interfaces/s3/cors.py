@@ -25,9 +25,13 @@ _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-M
 def default_rule(origins: list[str]) -> CorsRule:
     """Return the rule for buckets without rules. Like MinIO's, it allows all methods and headers."""
     return CorsRule(
-        id=None, origins=origins, methods=list(CORS_METHODS), headers=["*"], exposed=list(_DEFAULT_EXPOSED),
+        id=None,
+        origins=origins,
+        methods=list(CORS_METHODS),
+        headers=["*"],
+        exposed=list(_DEFAULT_EXPOSED),
         max_age_s=None,
-    )  # fmt: skip
+    )
 
 
 def parse_rules(document: Element) -> list[CorsRule]:
@@ -53,19 +57,27 @@ def _parse_rule(element: Element) -> CorsRule:
         if text.count("*") > 1:
             raise S3Error("InvalidRequest", f'"{text}" can not have more than one wildcard.')
     return CorsRule(
-        id=element.child_text("ID"), origins=origins, methods=methods, headers=texts("AllowedHeader"),
-        exposed=texts("ExposeHeader"), max_age_s=None if age is None else int(age),
-    )  # fmt: skip
+        id=element.child_text("ID"),
+        origins=origins,
+        methods=methods,
+        headers=texts("AllowedHeader"),
+        exposed=texts("ExposeHeader"),
+        max_age_s=None if age is None else int(age),
+    )
 
 
 def rules_to_xml(rules: list[CorsRule]) -> list[Value]:
     return [
         {
-            "ID": rule.id, "AllowedOrigin": rule.origins, "AllowedMethod": rule.methods,
-            "AllowedHeader": rule.headers, "ExposeHeader": rule.exposed, "MaxAgeSeconds": rule.max_age_s,
+            "ID": rule.id,
+            "AllowedOrigin": rule.origins,
+            "AllowedMethod": rule.methods,
+            "AllowedHeader": rule.headers,
+            "ExposeHeader": rule.exposed,
+            "MaxAgeSeconds": rule.max_age_s,
         }
         for rule in rules
-    ]  # fmt: skip
+    ]
 
 
 def response_headers(rules: list[CorsRule], request: S3Request) -> Mapping[str, str]:

@@ -44,9 +44,16 @@ CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
 Resume: TypeAlias = Callable[[http.Request, S3Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
-    "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
-    FORCE_DELETE, SNOWBALL_EXTRACT, ENCRYPTION_HEADER, *lock_headers.NAMES,
-)  # fmt: skip
+    "Origin",
+    "If-Match",
+    "If-None-Match",
+    "x-amz-if-match-size",
+    "x-amz-if-match-last-modified-time",
+    FORCE_DELETE,
+    SNOWBALL_EXTRACT,
+    ENCRYPTION_HEADER,
+    *lock_headers.NAMES,
+)
 """Headers that may need further requests to the cluster, or that a frame does not carry."""
 
 

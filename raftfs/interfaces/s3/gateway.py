@@ -212,9 +212,18 @@ class S3Gateway:
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
         defer = self._run_cleanup_in_background
         return S3Call(
-            request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers,
-            self._keys.gateway_store, self._keys.probe,
-        )  # fmt: skip
+            request,
+            store,
+            anonymous,
+            signer,
+            payload,
+            self._bucket_cache,
+            self._settings,
+            defer,
+            self._receivers,
+            self._keys.gateway_store,
+            self._keys.probe,
+        )
 
     async def _handle_health_check(self, path: str) -> Response:
         """Report liveness or readiness. Readiness requires a linearizable read, and therefore a quorum."""

@@ -25,11 +25,19 @@ from raftfs.interfaces.webdav.xml import dav_element
 log = logging.getLogger(__name__)
 
 _HANDLERS: Final[Mapping[str, Callable[[DavRequest], Awaitable[Response]]]] = {
-    "OPTIONS": reading.options, "GET": reading.get, "HEAD": reading.head, "PROPFIND": reading.propfind,
-    "PROPPATCH": writing.handle_proppatch, "PUT": writing.put, "MKCOL": writing.handle_mkcol, "DELETE": writing.delete,
-    "COPY": writing.handle_copy_or_move, "MOVE": writing.handle_copy_or_move, "LOCK": locking.lock,
+    "OPTIONS": reading.options,
+    "GET": reading.get,
+    "HEAD": reading.head,
+    "PROPFIND": reading.propfind,
+    "PROPPATCH": writing.handle_proppatch,
+    "PUT": writing.put,
+    "MKCOL": writing.handle_mkcol,
+    "DELETE": writing.delete,
+    "COPY": writing.handle_copy_or_move,
+    "MOVE": writing.handle_copy_or_move,
+    "LOCK": locking.lock,
     "UNLOCK": locking.handle_unlock,
-}  # fmt: skip
+}
 _MESSAGE_ELEMENT: Final = "{urn:raftfs}message"
 HEALTH_CHECK_TARGETS: Final = ("/?livez", "/?readyz")
 """For monitoring and load balancers. They use a query string because any path could name a file."""

@@ -95,14 +95,20 @@ _ALLPROP_NAMES: Final = [name for name in _LIVE_PROPERTIES if name not in QUOTA_
 
 def activelock_xml(lock: DavLock) -> str:
     ttl_s = max(0, round(lock.expires_ms / 1000 - datetime.now(UTC).timestamp()))
-    return dav_element("activelock", "".join((
-        dav_element("locktype", dav_element("write")),
-        dav_element("lockscope", dav_element("exclusive" if lock.exclusive else "shared")),
-        dav_element("depth", "infinity" if lock.deep else "0"),
-        dav_element("owner", xml.escape_if_malformed(lock.owner)), dav_element("timeout", f"Second-{ttl_s}"),
-        dav_element("locktoken", dav_element("href", lock.token)),
-        dav_element("lockroot", dav_element("href", quote_path(lock.root))),
-    )))  # fmt: skip
+    return dav_element(
+        "activelock",
+        "".join(
+            (
+                dav_element("locktype", dav_element("write")),
+                dav_element("lockscope", dav_element("exclusive" if lock.exclusive else "shared")),
+                dav_element("depth", "infinity" if lock.deep else "0"),
+                dav_element("owner", xml.escape_if_malformed(lock.owner)),
+                dav_element("timeout", f"Second-{ttl_s}"),
+                dav_element("locktoken", dav_element("href", lock.token)),
+                dav_element("lockroot", dav_element("href", quote_path(lock.root))),
+            )
+        ),
+    )
 
 
 class PropfindQuery:
@@ -164,8 +170,12 @@ def response_xml(entry: Entry, results: Mapping[int, Sequence[str]]) -> str:
 
 
 _REASON_PHRASES: Final = {
-    200: "OK", 403: "Forbidden", 404: "Not Found", 424: "Failed Dependency", 507: "Insufficient Storage",
-}  # fmt: skip
+    200: "OK",
+    403: "Forbidden",
+    404: "Not Found",
+    424: "Failed Dependency",
+    507: "Insufficient Storage",
+}
 
 
 def href(entry: Entry) -> str:

@@ -98,9 +98,14 @@ async def _write_file(
     try:
         if data is None:
             whole = WriteOperation(
-                path=call.path, upload=upload, size=call.body.read_bytes, content_type=content_type, metadata=retained,
-                if_absent=seen is None, if_match=if_match,
-            )  # fmt: skip
+                path=call.path,
+                upload=upload,
+                size=call.body.read_bytes,
+                content_type=content_type,
+                metadata=retained,
+                if_absent=seen is None,
+                if_match=if_match,
+            )
             changes.operations.append(whole)
         elif changes.conditions:
             changes.write(
@@ -108,9 +113,14 @@ async def _write_file(
             )
         else:  # a plain write is faster
             written = await call.store.write(
-                call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None,
-                if_match=if_match, lease=claim,
-            )  # fmt: skip
+                call.path,
+                data,
+                content_type=content_type,
+                metadata=retained,
+                if_absent=seen is None,
+                if_match=if_match,
+                lease=claim,
+            )
             return written.revision
         return (await call.store.commit(changes, lease=claim)).results[-1].revision
     except (NotFound, NotADirectory):

@@ -45,12 +45,13 @@ class DoctorRoute(RouteGroup):
         self._forwarder = forwarder
 
     @operation(
-        "GET /v1/cluster/doctor", "Check the health of every member, like `raftfs doctor`.",
+        "GET /v1/cluster/doctor",
+        "Check the health of every member, like `raftfs doctor`.",
         text="Requires the `admin` role on `/`, and works without a quorum. The responding node queries the other "
         "members at their URLs, with your credentials. It checks transient problems again, which takes a few seconds. "
         "Unlike the command, it does not test uploads and downloads.",
         responses={200: ResponseSpec("The problems that were found.", HealthReport)},
-    )  # fmt: skip
+    )
     async def doctor(self, request: Request) -> Response:
         require_role("admin", ROOT)
         queries = _NodeQueries(self.service, self._forwarder, request)

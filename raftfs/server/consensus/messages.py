@@ -170,9 +170,22 @@ class RejoinAnswer(_Message, frozen=True, tag="RejoinAnswer"):
 
 
 Message = (
-    Append | StateSnapshotRequired | AppendAck | VoteRequest | VoteGrant | PreVote | PreVoteGrant | TimeoutNow
-    | StaleTerm | Probe | ProbeAck | ReadIndexRequest | ReadIndexAnswer | RejoinQuestion | RejoinAnswer
-)  # fmt: skip
+    Append
+    | StateSnapshotRequired
+    | AppendAck
+    | VoteRequest
+    | VoteGrant
+    | PreVote
+    | PreVoteGrant
+    | TimeoutNow
+    | StaleTerm
+    | Probe
+    | ProbeAck
+    | ReadIndexRequest
+    | ReadIndexAnswer
+    | RejoinQuestion
+    | RejoinAnswer
+)
 
 READ_INDEX_MESSAGES: Final = (Probe, ProbeAck, ReadIndexRequest, ReadIndexAnswer)
 """These messages change neither terms nor logs."""

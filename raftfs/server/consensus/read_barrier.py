@@ -14,9 +14,14 @@ from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderTrack
 
 class ReadBarrier:
     def __init__(
-        self, read_index: ReadIndex, leader_tracker: LeaderTracker, *, request_tick: Callable[[], None],
-        applied_index: Callable[[], int], has_leader_contact: Callable[[], bool],
-    ) -> None:  # fmt: skip
+        self,
+        read_index: ReadIndex,
+        leader_tracker: LeaderTracker,
+        *,
+        request_tick: Callable[[], None],
+        applied_index: Callable[[], int],
+        has_leader_contact: Callable[[], bool],
+    ) -> None:
         self._protocol, self._leader_tracker = read_index, leader_tracker
         self._request_tick, self._applied_index = request_tick, applied_index
         self._has_leader_contact = has_leader_contact

@@ -17,9 +17,12 @@ class TickScheduler:
     ``on_late`` receives the seconds by which a timer fired late."""
 
     def __init__(
-        self, tick: Callable[[], None], clock: Callable[[], float], work: Callable[[], None] = lambda: None,
+        self,
+        tick: Callable[[], None],
+        clock: Callable[[], float],
+        work: Callable[[], None] = lambda: None,
         on_late: Callable[[float], None] = lambda _late_s: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._tick, self._work, self._clock, self._on_late = tick, work, clock, on_late
         self.is_scheduled = False
         """whether ``tick`` or ``work`` will be called at the end of this iteration"""

@@ -83,9 +83,10 @@ class FrontendApp:
                 leader = await self._forwarder.directory.find_leader()  # the cached leader may be gone
                 detail = "no node reports a leader" if leader is None else f"{leader} is the leader"
                 return health_response(
-                    [("leader", leader is not None, detail)], verbose=request.query.get("verbose"),
+                    [("leader", leader is not None, detail)],
+                    verbose=request.query.get("verbose"),
                     transferring=self._forwarder.upstream.liveness.is_any_server_transferring,
-                )  # fmt: skip
+                )
             case "metrics":
                 return self.metrics.scrape_response(request.headers.get("Accept", ""))
             case _:
@@ -125,9 +126,12 @@ class FrontendApp:
         While no node responds, recently accepted callers are still accepted, and others get Unavailable."""
         credentials = redact(repr((request.headers.get("Authorization"), request.client.certificate)))
         whoami = replace(
-            request, method="GET", target="/v1/whoami", route="whoami",
+            request,
+            method="GET",
+            target="/v1/whoami",
+            route="whoami",
             deadline=min(request.deadline, asyncio.get_running_loop().time() + _AUTH_CHECK_S_MAX),
-        )  # fmt: skip
+        )
         try:
             response = await self._forwarder.read(whoami)
         except Unavailable:

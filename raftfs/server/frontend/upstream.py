@@ -27,9 +27,18 @@ from raftfs.errors import Unavailable
 
 log = logging.getLogger(__name__)
 
-_NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", "raftfs-timeout", "raftfs-forwarded",
-                                     "raftfs-certificate", "raftfs-client",
-                                     "forwarded", "x-forwarded-for", "x-forwarded-host"}  # fmt: skip
+_NOT_FORWARDED = header_names.HOP_BY_HOP | {
+    "host",
+    "content-length",
+    "expect",
+    "raftfs-timeout",
+    "raftfs-forwarded",
+    "raftfs-certificate",
+    "raftfs-client",
+    "forwarded",
+    "x-forwarded-for",
+    "x-forwarded-host",
+}
 
 
 class Upstream:
@@ -79,9 +88,15 @@ class Upstream:
         return connection if connection is not None and connection.supports_raw else None
 
     async def send_prefer_multiplexed(
-        self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
-        on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
-    ) -> NodeResponse:  # fmt: skip
+        self,
+        node: str,
+        method: str,
+        target: str,
+        headers: CIMultiDict[str],
+        body: bytes = b"",
+        on_connected: Callable[[], None] | None = None,
+        pending: asyncio.Future[FramedResponse] | None = None,
+    ) -> NodeResponse:
         """Like ``send``, but use the multiplexed connection if possible. ``pending`` is the future response if the
         fast path has already sent the request."""
         by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
@@ -90,17 +105,29 @@ class Upstream:
         )
 
     async def send(
-        self, node: str, method: str, target: str, headers: CIMultiDict[str],
-        body: bytes | AsyncIterable[bytes] | None, *, expect: bool = False,
+        self,
+        node: str,
+        method: str,
+        target: str,
+        headers: CIMultiDict[str],
+        body: bytes | AsyncIterable[bytes] | None,
+        *,
+        expect: bool = False,
         on_connected: Callable[[], None] | None = None,
-    ) -> aiohttp.ClientResponse:  # fmt: skip
+    ) -> aiohttp.ClientResponse:
         """Send a request and return as soon as the response headers arrive. ``on_connected`` is called before the first
         byte is sent. Raises ATTEMPT_ERRORS."""
         with self._log_tls_errors(node):
             return await self._ensure_session().request(
-                method, URL(node + target, encoded=True), headers=headers, data=body, expect100=expect,
-                allow_redirects=False, ssl=self._tls_context(node), trace_request_ctx=on_connected,
-            )  # fmt: skip
+                method,
+                URL(node + target, encoded=True),
+                headers=headers,
+                data=body,
+                expect100=expect,
+                allow_redirects=False,
+                ssl=self._tls_context(node),
+                trace_request_ctx=on_connected,
+            )
 
     @contextmanager
     def _log_tls_errors(self, node: str) -> Iterator[None]:

@@ -74,9 +74,16 @@ class ForwardedWrite:
     ``local`` executes the write while this node leads. ``pending`` is the fast path's attempt, if any."""
 
     def __init__(
-        self, directory: NodeDirectory, upstream: Upstream, request: Request, data: bytes | None,
-        local: LocalWriter | None, pending: PendingFastPathAttempt | None = None, *, requires_auth: bool,
-    ) -> None:  # fmt: skip
+        self,
+        directory: NodeDirectory,
+        upstream: Upstream,
+        request: Request,
+        data: bytes | None,
+        local: LocalWriter | None,
+        pending: PendingFastPathAttempt | None = None,
+        *,
+        requires_auth: bool,
+    ) -> None:
         self._directory, self._upstream, self._requires_auth = directory, upstream, requires_auth
         self._pending = pending
         self._request, self._data, self._local = request, data, local
@@ -242,10 +249,16 @@ class ForwardedWrite:
             request.deadline = max(request.deadline, self._last_transfer_s + max(request.timeout_s, _PROBE_SILENCE_S))
 
         return LivenessWatch(
-            self._upstream.liveness, leader, _PROBE_SILENCE_S, ProbeResult.TRANSFERRING, request.deadline,
+            self._upstream.liveness,
+            leader,
+            _PROBE_SILENCE_S,
+            ProbeResult.TRANSFERRING,
+            request.deadline,
             # ``_last_sent_s`` is updated only every SLOW_S.
-            lambda _: None, on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,
-        )  # fmt: skip
+            lambda _: None,
+            on_transfer=on_transfer,
+            moved_s=lambda: self._last_sent_s + limits.SLOW_S,
+        )
 
     def _classify_missing_response(self) -> AttemptClassification:
         # A leader detects an incomplete body and commits none of it.
@@ -359,9 +372,14 @@ class ForwardedWrite:
                     leader, request.method, request.target, headers, self._data, on_connected=self._on_connected
                 )
             return await self._upstream.send_prefer_multiplexed(
-                leader, request.method, request.target, headers, self._data, self._on_connected,
+                leader,
+                request.method,
+                request.target,
+                headers,
+                self._data,
+                self._on_connected,
                 None if pending is None else pending.response,
-            )  # fmt: skip
+            )
         if resumable is not None:
             return await resumable.send(leader, headers)
         if request.body.size is not None:

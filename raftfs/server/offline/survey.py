@@ -123,9 +123,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
         return self.voters == [self.id] and self.own_member is not None and self.own_member.uuid == self.uuid
 
 
-def take_survey(
-    data_dir: Path, identity: Identity, *, read_chunks: bool, others: Sequence[Survey] = ()
-) -> Survey:  # fmt: skip
+def take_survey(data_dir: Path, identity: Identity, *, read_chunks: bool, others: Sequence[Survey] = ()) -> Survey:
     """Examine a stopped node's data directory, which the caller has locked. ``read_chunks``: verify the digest of every
     chunk, not only its length. ``others``: surveys of other survivors, whose chunks do not count as missing. Makes only
     the changes that starting the node would make.

@@ -111,14 +111,22 @@ class OwnershipGuard:
 
     def checks(self) -> dict[type, Check]:
         guards: dict[type, Callable[[Any, Handler], Result]] = {
-            LeaseAcquire: self._guard_lease_acquire, LeaseRenew: self._guard_lease_change,
-            LeaseRelease: self._guard_lease_change, SetFileLock: self._guard_lock_set, Delegate: self._guard_delegate,
-            ReturnDelegation: self._guard_delegation_return, ShareCreate: self._guard_share_create,
-            TokenCreate: self._guard_token_create, TokenRevoke: self._guard_token_revoke,
-            SetQuota: self._guard_quota_set, SnapshotCreate: self._guard_snapshot_change,
-            SnapshotDelete: self._guard_snapshot_change, SetBucketPolicy: self._guard_share_create,
-            SetBinding: self._guard_binding_set, CreateDependentKey: self._guard_dependent_key_create,
-        }  # fmt: skip
+            LeaseAcquire: self._guard_lease_acquire,
+            LeaseRenew: self._guard_lease_change,
+            LeaseRelease: self._guard_lease_change,
+            SetFileLock: self._guard_lock_set,
+            Delegate: self._guard_delegate,
+            ReturnDelegation: self._guard_delegation_return,
+            ShareCreate: self._guard_share_create,
+            TokenCreate: self._guard_token_create,
+            TokenRevoke: self._guard_token_revoke,
+            SetQuota: self._guard_quota_set,
+            SnapshotCreate: self._guard_snapshot_change,
+            SnapshotDelete: self._guard_snapshot_change,
+            SetBucketPolicy: self._guard_share_create,
+            SetBinding: self._guard_binding_set,
+            CreateDependentKey: self._guard_dependent_key_create,
+        }
         return {kind: partial(self._apply_with_guard, guard) for kind, guard in guards.items()}
 
     def _apply_with_guard(self, guard: Callable[[Any, Handler], Result], handler: Handler, command: object) -> Result:
@@ -361,9 +369,10 @@ class OwnershipGuard:
         ).fetchone()
         if held and held >= limit - total:
             raise Rejected(
-                Code.INVALID, f"this token has {held} {kind}s, and the rest of the cluster's limit is reserved for "
+                Code.INVALID,
+                f"this token has {held} {kind}s, and the rest of the cluster's limit is reserved for "
                 f"other tokens: remove {kind}s that are no longer needed",
-            )  # fmt: skip
+            )
 
     def _count_object_rows(self, kind: str) -> int:
         """Return an upper bound on the number of live objects, which is much cheaper than an exact count."""

@@ -24,10 +24,16 @@ NONSENSE = ["", "-1", "nan", "inf", "1e3", "1,5", "1.2.3", "1 000", "0x10", "9" 
     ("text", "size"),
     [
         *((text, 50 * GIB) for text in ("50G", "50g", "50Gi", "50GiB", "50 gib", "50\N{NO-BREAK SPACE}GiB")),
-        ("50GB", 50 * 10**9), ("2kb", 2000), ("1.5T", 1536 * GIB), ("0.1K", 103), ("0", 0), ("512 B", 512),
-        ("8P", 2**53), ("9007199254740993", 2**53 + 1),
+        ("50GB", 50 * 10**9),
+        ("2kb", 2000),
+        ("1.5T", 1536 * GIB),
+        ("0.1K", 103),
+        ("0", 0),
+        ("512 B", 512),
+        ("8P", 2**53),
+        ("9007199254740993", 2**53 + 1),
     ],
-)  # fmt: skip
+)
 def test_sizes(text: str, size: int) -> None:
     assert parse_size(text) == size
 
@@ -35,11 +41,19 @@ def test_sizes(text: str, size: int) -> None:
 @pytest.mark.parametrize(
     ("text", "seconds"),
     [
-        ("90min", 5400), ("1h30m", 5400), ("1.5h", 5400), ("1 hour and 30 minutes", 5400), ("2m30s", 150),
-        ("2w", 14 * DAY), ("7D", 7 * DAY), ("6mo", 180 * DAY), ("7y", 2555 * DAY), ("1y6mo", 545 * DAY),
+        ("90min", 5400),
+        ("1h30m", 5400),
+        ("1.5h", 5400),
+        ("1 hour and 30 minutes", 5400),
+        ("2m30s", 150),
+        ("2w", 14 * DAY),
+        ("7D", 7 * DAY),
+        ("6mo", 180 * DAY),
+        ("7y", 2555 * DAY),
+        ("1y6mo", 545 * DAY),
         ("250ms", 0.25),
     ],
-)  # fmt: skip
+)
 def test_durations(text: str, seconds: float) -> None:
     now = datetime(2026, 12, 1, tzinfo=UTC)
     assert parse_duration(text) == seconds

@@ -52,9 +52,13 @@ class Terminal:
 def run_in_terminal(command: list[str], home: Path) -> Iterator[Terminal]:
     """Start a program in a pseudo-terminal, and wait for its prompt."""
     environment = os.environ | {
-        "HOME": str(home), "XDG_CONFIG_HOME": str(home / ".config"), "TERM": "xterm", "PS1": PROMPT, "COLUMNS": "200",
+        "HOME": str(home),
+        "XDG_CONFIG_HOME": str(home / ".config"),
+        "TERM": "xterm",
+        "PS1": PROMPT,
+        "COLUMNS": "200",
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-    }  # fmt: skip
+    }
     ours, theirs = pty.openpty()
     command = ["setsid", "--ctty", *command]  # the shell needs a controlling terminal for job control
     with subprocess.Popen(command, env=environment, cwd=home, stdin=theirs, stdout=theirs, stderr=theirs) as child:

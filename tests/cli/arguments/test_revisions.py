@@ -105,8 +105,10 @@ def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path
     heads, *rows = (line.split() for line in done.out.splitlines())
     assert heads == ["DELETED", "SIZE", "REVISION", "PATH"]
     assert [(row[-3], row[-1]) for row in rows] == [
-        ("-", f"{top}/b/d/"), ("5", f"{top}/b/c/second.txt"), ("5", f"{top}/a/first")
-    ]  # fmt: skip
+        ("-", f"{top}/b/d/"),
+        ("5", f"{top}/b/c/second.txt"),
+        ("5", f"{top}/a/first"),
+    ]
     assert done.err == "to restore an entry, run `raftfs trash restore PATH`\n"
     assert raftfs("ls", "--deleted", "-0", "--glob", "*.txt", top).out == f"{top}/b/c/second.txt\0"
     (found,) = json.loads(raftfs("ls", "--deleted", "--json", f"{top}/a").out)["entries"]

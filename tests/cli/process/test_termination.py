@@ -88,9 +88,12 @@ with termination.cleanup_on_signal():
 
 def start_program(before: str = "") -> subprocess.Popen[str]:
     program = subprocess.Popen(
-        [sys.executable, "-c", PROGRAM.format(before=before)], env=raftfs_environment(), text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+        [sys.executable, "-c", PROGRAM.format(before=before)],
+        env=raftfs_environment(),
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
     assert program.stdout is not None
     assert program.stdout.readline() == "ready\n"
     return program

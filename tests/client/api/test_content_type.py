@@ -43,6 +43,8 @@ async def test_put_guesses_the_content_type_but_write_does_not(fs: AsyncClient, 
     assert given.content_type == "image/x-mine"
     await fs.put_tree(tmp_path, folder)
     assert [entry.content_type async for entry in fs.list(folder)] == [
-        "image/png", "application/octet-stream", "text/html",
-    ]  # fmt: skip
+        "image/png",
+        "application/octet-stream",
+        "text/html",
+    ]
     assert (await fs.write(f"{folder}/c.html", b"")).content_type == "application/octet-stream"

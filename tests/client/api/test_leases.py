@@ -63,12 +63,16 @@ async def test_writes_and_block_exit_raise_after_the_lease_is_lost(fs: AsyncClie
             async with asyncio.timeout(60):
                 await lease.wait_lost()
             for change in (
-                fs.write(f"{folder}/f", b"", lease=lease), fs.mkdir(folder, lease=lease),
-                fs.remove(folder, lease=lease), fs.rename(folder, "/x", lease=lease),
-                fs.copy(folder, "/x", lease=lease), fs.set_metadata(folder, {}, lease=lease),
-                fs.rmdir(folder, lease=lease), fs.commit(tx, lease=lease),
+                fs.write(f"{folder}/f", b"", lease=lease),
+                fs.mkdir(folder, lease=lease),
+                fs.remove(folder, lease=lease),
+                fs.rename(folder, "/x", lease=lease),
+                fs.copy(folder, "/x", lease=lease),
+                fs.set_metadata(folder, {}, lease=lease),
+                fs.rmdir(folder, lease=lease),
+                fs.commit(tx, lease=lease),
                 open_and_close(fs.open("/x", "wb", lease=lease)),
-            ):  # fmt: skip
+            ):
                 with pytest.raises(LeaseLost, match="is no longer held"):
                     await change
             if error is not None:

@@ -15,10 +15,19 @@ from tests.support.scripted_server import ScriptedServer, raw
 def _status(changed: dict[str, Any] | None = None, **overrides: Any) -> ClusterStatus:
     """Return the status of three members that are caught up to entry 90. ``changed`` overrides fields of n2."""
     members = [
-        {"id": name, "url": f"http://{name}:7401", "peer": f"{name}:7411", "role": role, "reachable": True,
-         "applied_index": 90, "lag": 0, "missing_chunks": 0, "complete_index": 90}
+        {
+            "id": name,
+            "url": f"http://{name}:7401",
+            "peer": f"{name}:7411",
+            "role": role,
+            "reachable": True,
+            "applied_index": 90,
+            "lag": 0,
+            "missing_chunks": 0,
+            "complete_index": 90,
+        }
         for name, role in (("n1", "leader"), ("n2", "follower"), ("n3", "follower"))
-    ]  # fmt: skip
+    ]
     members[1] |= changed or {}
     values = {"cluster_id": "c", "revision": 5, "term": 2, "leader": {"id": "n1", "url": "http://n1:7401"}, "format": 1}
     return ClusterStatus.model_validate(values | {"quorum": True, "members": members} | overrides)
@@ -53,10 +62,19 @@ def test_entries_after_the_target_index_are_not_waited_for() -> None:
         {"quorum": False},
         {"leader": None},
         {"format": 0},
-        {"node": {"id": "n1", "version": "1", "time_ms": 0, "data_dir": "/d", "free_bytes": 1, "total_bytes": 2,
-                  "checks": [{"name": "disk", "ok": False, "text": "1 bytes are free"}]}},
+        {
+            "node": {
+                "id": "n1",
+                "version": "1",
+                "time_ms": 0,
+                "data_dir": "/d",
+                "free_bytes": 1,
+                "total_bytes": 2,
+                "checks": [{"name": "disk", "ok": False, "text": "1 bytes are free"}],
+            }
+        },
     ],
-)  # fmt: skip
+)
 def test_cluster_level_problem_is_a_reason_not_to_stop(whole: dict[str, Any]) -> None:
     assert len(list(reasons_not_to_stop(_status(**whole), (), 90))) == 1
 

@@ -11,10 +11,16 @@ from raftfs.errors import InvalidPath
 @pytest.mark.parametrize(
     ("path", "target"),
     [
-        ("/", "/"), ("/a/b-c_1.txt", "/a/b-c_1.txt"), ("a/b/", "/a/b"), ("/.a/..b", "/.a/..b"), ("/a b", "/a%20b"),
-        ("/ä?#%", "/%C3%A4%3F%23%25"), ("/a\n", "/a%0A"), (f"/{'a' * 255}", f"/{'a' * 255}"),
+        ("/", "/"),
+        ("/a/b-c_1.txt", "/a/b-c_1.txt"),
+        ("a/b/", "/a/b"),
+        ("/.a/..b", "/.a/..b"),
+        ("/a b", "/a%20b"),
+        ("/ä?#%", "/%C3%A4%3F%23%25"),
+        ("/a\n", "/a%0A"),
+        (f"/{'a' * 255}", f"/{'a' * 255}"),
     ],
-)  # fmt: skip
+)
 def test_path_is_normalized_and_percent_encoded(path: str, target: str) -> None:
     assert quote_path(path) == target
 

@@ -283,8 +283,10 @@ def test_download_overwrites_a_bind_mounted_file(
         (tmp_path / name).write_bytes(b"old and longer")
     subprocess.run(
         [*unshare, "sh", "-c", MOUNT_SCRIPT, "sh", sys.executable, "-c", DOWNLOAD_SCRIPT, server_url, f"{folder}/f"],
-        cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(ROOT)}, check=True,
-    )  # fmt: skip
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": str(ROOT)},
+        check=True,
+    )
     assert [(tmp_path / name).read_bytes() for name in ("real", "another")] == [b"new", b"new"]
     assert sorted(os.listdir(tmp_path)) == ["another", "closed", "mounted", "real"]
 

@@ -113,8 +113,10 @@ async def test_files_changed_during_a_run_are_deferred_to_the_next_run(
     assert (done.late, done.sent, done.fetched) == (["fetched", "gone", "new", "sent"], [], [])
     assert read(here) == {"fetched": "a program", "new": "changed here", "sent": "changed here"}
     assert {name: await fs.read(f"{folder}/{name}") for name in ("fetched", "new", "sent")} == {
-        "fetched": b"changed there", "new": b"another machine", "sent": b"another machine"
-    }  # fmt: skip
+        "fetched": b"changed there",
+        "new": b"another machine",
+        "sent": b"another machine",
+    }
     assert [*(await fs.sync.both(here, folder)).renamed] == ["fetched", "new", "sent"]
 
 

@@ -28,9 +28,14 @@ asyncio.run(tests.test_incomplete_requests_do_not_lock_out_other_clients())
 def test_server_works_without_aiohttp_private_names_and_warns_once(tmp_path: Path) -> None:
     _copy_aiohttp_with_new_names(tmp_path / "aiohttp")
     done = subprocess.run(
-        [sys.executable, "-c", PROGRAM], cwd=ROOT, env=os.environ | {"PYTHONPATH": f"{tmp_path}:{ROOT}"},
-        capture_output=True, text=True, timeout=300, check=False,
-    )  # fmt: skip
+        [sys.executable, "-c", PROGRAM],
+        cwd=ROOT,
+        env=os.environ | {"PYTHONPATH": f"{tmp_path}:{ROOT}"},
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     assert done.stderr.count("\n") == 1, done.stderr
     assert f"aiohttp {aiohttp.__version__} is newer than the versions that this raftfs" in done.stderr

@@ -18,10 +18,20 @@ def test_body_is_incomplete_until_its_last_byte() -> None:
 
 @pytest.mark.parametrize(
     "body",
-    [b"1\nx\r\n", b"1\r\nxy\r\n", b"+1\r\n", b"1 \r\n", b"1;a\r\n", b"\r\n", b"0\r\nA: b\r\n\r\n", b"fffff\r\n",
-     b"000001\r\n", b"1\r\nx\r\n" * 200],
+    [
+        b"1\nx\r\n",
+        b"1\r\nxy\r\n",
+        b"+1\r\n",
+        b"1 \r\n",
+        b"1;a\r\n",
+        b"\r\n",
+        b"0\r\nA: b\r\n\r\n",
+        b"fffff\r\n",
+        b"000001\r\n",
+        b"1\r\nx\r\n" * 200,
+    ],
     ids=lambda body: repr(body[:12]),
-)  # fmt: skip
+)
 def test_unusual_body_is_declined(body: bytes) -> None:
     with pytest.raises(ValueError, match=r"chunk|too long"):
         chunked_body.decode(body, 0)
@@ -30,11 +40,16 @@ def test_unusual_body_is_declined(body: bytes) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        (b"", b"", True), (b"Host", b"Expect: 100-continue\r\nHost", True), (b"PUT", b"GET", False),
-        (b"Host", b"Content-Length: 3\r\nHost", False), (b"Host", b"Connection: close\r\nHost", False),
-        (b"chunked", b"gzip, chunked", False), (b"15", b"-15", False), (b"X-Amz", b"Other", False),
+        (b"", b"", True),
+        (b"Host", b"Expect: 100-continue\r\nHost", True),
+        (b"PUT", b"GET", False),
+        (b"Host", b"Content-Length: 3\r\nHost", False),
+        (b"Host", b"Connection: close\r\nHost", False),
+        (b"chunked", b"gzip, chunked", False),
+        (b"15", b"-15", False),
+        (b"X-Amz", b"Other", False),
     ],
-)  # fmt: skip
+)
 def test_only_an_unambiguous_put_is_eligible(old: bytes, new: bytes, expected: bool) -> None:
     head = parse_request_head(HEAD.replace(old, new))
     assert head is not None

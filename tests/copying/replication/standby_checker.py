@@ -23,15 +23,17 @@ def add_random_operation(txn: Transaction, rng: random.Random) -> None:
     path, other = ("/" + "/".join(rng.choices("ab", k=rng.randint(1, 3))) for _ in range(2))
     metadata = {rng.choice("xy"): str(rng.randrange(9))}
     data = rng.randbytes(rng.choice([0, 9, 9, 70_000]))
-    rng.choice([
-        *[lambda: txn.write(path, data, metadata=metadata, parents=True)] * 3,
-        lambda: txn.append(path, b"more", parents=True),
-        lambda: txn.mkdir(path, parents=True),
-        lambda: txn.set_metadata(path, {rng.choice("xy"): rng.choice([None, "set"])}),
-        lambda: txn.remove(path, recursive=True),
-        *[lambda: txn.rename(path, other, replace=True, parents=True)] * 2,
-        lambda: txn.copy(path, other, replace=True, parents=True),
-    ])()  # fmt: skip
+    rng.choice(
+        [
+            *[lambda: txn.write(path, data, metadata=metadata, parents=True)] * 3,
+            lambda: txn.append(path, b"more", parents=True),
+            lambda: txn.mkdir(path, parents=True),
+            lambda: txn.set_metadata(path, {rng.choice("xy"): rng.choice([None, "set"])}),
+            lambda: txn.remove(path, recursive=True),
+            *[lambda: txn.rename(path, other, replace=True, parents=True)] * 2,
+            lambda: txn.copy(path, other, replace=True, parents=True),
+        ]
+    )()
 
 
 async def read_tree(client: AsyncClient, roots=("/",), revision=None, known=None) -> dict:

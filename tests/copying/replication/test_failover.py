@@ -70,11 +70,23 @@ async def test_failback_preserves_the_writes_on_both_clusters(sites):
     await catch_up((b, a), await fail_back(b, a))
     assert await read_tree(a) == await read_tree(b)
     assert await read_files(b) == {
-        "/by a": b"a", "/by b": b"b", "/by both.txt": b"b", "/by both (a).txt": b"a", "/alike": b"same",
-        "/b removes (a)": b"a", "/a removes, b changes": b"b", "/d/2": b"b", "/new at a/f": b"a",
-        "/file at b": b"b", "/file at b (a)/f": b"a", "/directory at b/f": b"b", "/directory at b (a)": b"a",
-        "/large at a": large[::-1], "/there/large": large, "/log": b"b",
-    }  # fmt: skip
+        "/by a": b"a",
+        "/by b": b"b",
+        "/by both.txt": b"b",
+        "/by both (a).txt": b"a",
+        "/alike": b"same",
+        "/b removes (a)": b"a",
+        "/a removes, b changes": b"b",
+        "/d/2": b"b",
+        "/new at a/f": b"a",
+        "/file at b": b"b",
+        "/file at b (a)/f": b"a",
+        "/directory at b/f": b"b",
+        "/directory at b (a)": b"a",
+        "/large at a": large[::-1],
+        "/there/large": large,
+        "/log": b"b",
+    }
     assert ("renamed", "/there") in await changes_since(a, since), "it goes on from the last revision that both had"
     (snapshot,) = await a.snapshots.list()
     assert await read_tree(a, revision=snapshot.revision) == had

@@ -124,9 +124,16 @@ async def test_comparison_repairs_corrupt_objects_and_rewrites_nothing_else(sour
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("status", "code"),
-    [(400, "InvalidObjectName"), (403, "AccessDenied"), (409, "ParentIsObject"), (412, "PreconditionFailed"),
-     (413, "TooLarge"), (500, "InternalError"), (501, "NotImplemented")],
-)  # fmt: skip
+    [
+        (400, "InvalidObjectName"),
+        (403, "AccessDenied"),
+        (409, "ParentIsObject"),
+        (412, "PreconditionFailed"),
+        (413, "TooLarge"),
+        (500, "InternalError"),
+        (501, "NotImplemented"),
+    ],
+)
 async def test_a_rejected_key_is_skipped_reported_and_retried(source, target, provider, status, code):
     provider.rule = rejecting(lambda one: "bad" in one.key, status, code)
     await source.write("/bad-first", b"1")

@@ -91,9 +91,15 @@ class AnsibleController:
         folder.mkdir(parents=True, exist_ok=True)
 
     async def play(
-        self, playbook: str, groups: Groups, variables: Mapping[str, Any], *options: str,
-        extra: Mapping[str, Any], must_fail: bool, kill: KillPoint | None = None,
-    ) -> PlaybookResult:  # fmt: skip
+        self,
+        playbook: str,
+        groups: Groups,
+        variables: Mapping[str, Any],
+        *options: str,
+        extra: Mapping[str, Any],
+        must_fail: bool,
+        kill: KillPoint | None = None,
+    ) -> PlaybookResult:
         """Run a playbook with an inventory of these groups. ``variables`` apply to all hosts, and ``extra`` overrides
         all other variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
         path = self._folder / f"{self._count + 1:02}.inventory.yml"

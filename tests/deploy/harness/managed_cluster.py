@@ -38,10 +38,18 @@ class ManagedCluster:
     its first machine when that machine is replaced. ``variables`` apply to all hosts, and may be changed."""
 
     def __init__(
-        self, fleet: Fleet, wheels: Wheels, folder: Path, cluster_id: str, *,
-        members: Iterable[str], frontends: Iterable[str] = (), backups: Iterable[str] = (), pki: Path | None = None,
+        self,
+        fleet: Fleet,
+        wheels: Wheels,
+        folder: Path,
+        cluster_id: str,
+        *,
+        members: Iterable[str],
+        frontends: Iterable[str] = (),
+        backups: Iterable[str] = (),
+        pki: Path | None = None,
         replicators: Iterable[str] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.fleet, self.cluster_id = fleet, cluster_id
         self.members, self.frontends, self.backups = list(members), list(frontends), list(backups)
         self.replicators = list(replicators)
@@ -110,10 +118,15 @@ class ManagedCluster:
         }
 
     async def play(
-        self, playbook: str, *options: str, members: Iterable[str] | None = None,
-        hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
-        must_fail: bool = False, kill: KillPoint | None = None,
-    ) -> PlaybookResult:  # fmt: skip
+        self,
+        playbook: str,
+        *options: str,
+        members: Iterable[str] | None = None,
+        hosts: Mapping[str, Mapping[str, Any]] | None = None,
+        variables: Mapping[str, Any] | None = None,
+        must_fail: bool = False,
+        kill: KillPoint | None = None,
+    ) -> PlaybookResult:
         """Run a playbook. ``members`` overrides the member list, ``hosts`` holds per-host variables, and ``variables``
         holds extra variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
         inventory = self.groups(members, hosts)

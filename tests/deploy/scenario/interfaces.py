@@ -50,9 +50,14 @@ async def _use_s3(trial: Scenario, name: str) -> None:
     async with site.connect() as client:
         secret = await client.admin.tokens.create(name, [f"writer:/{name}"], s3=True)
         s3 = boto3.client(
-            "s3", endpoint_url=url, region_name="us-east-1", verify=str(site.trust.bundle), aws_access_key_id=name,
-            aws_secret_access_key=secret, config=Config(proxies={}),
-        )  # fmt: skip
+            "s3",
+            endpoint_url=url,
+            region_name="us-east-1",
+            verify=str(site.trust.bundle),
+            aws_access_key_id=name,
+            aws_secret_access_key=secret,
+            config=Config(proxies={}),
+        )
         await asyncio.to_thread(s3.create_bucket, Bucket=name)
         await asyncio.to_thread(s3.put_object, Bucket=name, Key="object", Body=b"kept")
         if (found := await client.read(f"/{name}/object")) != b"kept":

@@ -258,9 +258,15 @@ class Scenario(PhaseRunner):
         self.fleet, self.wheels = fleet, wheels
         self.example = _copy_example(example, folder / "deploy", wheels)
         self.site = ManagedCluster(
-            fleet, wheels, folder, "files",
-            members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
-        )  # fmt: skip
+            fleet,
+            wheels,
+            folder,
+            "files",
+            members=NODES,
+            frontends=FRONTENDS,
+            backups=FRONTENDS,
+            pki=self.example / "pki",
+        )
         self.site.variables |= APPLY_VARIABLES
         self.second: ManagedCluster | None = None
 

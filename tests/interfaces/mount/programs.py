@@ -17,9 +17,14 @@ def run_program(*command: str | Path, cwd: Path | None = None, text: str = "") -
     if shutil.which(command[0]) is None and not os.environ.get("RAFTFS_TEST_ALL"):
         pytest.skip(f"{command[0]} is missing: scripts/packages.sh installs it")
     done = subprocess.run(
-        ["timeout", "--signal=KILL", str(_TIMEOUT_S), *map(str, command)], cwd=cwd, input=text, capture_output=True,
-        text=True, check=False, env=os.environ | {"GIT_CONFIG_GLOBAL": os.devnull, "HOME": str(cwd or "/")},
-    )  # fmt: skip
+        ["timeout", "--signal=KILL", str(_TIMEOUT_S), *map(str, command)],
+        cwd=cwd,
+        input=text,
+        capture_output=True,
+        text=True,
+        check=False,
+        env=os.environ | {"GIT_CONFIG_GLOBAL": os.devnull, "HOME": str(cwd or "/")},
+    )
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
 

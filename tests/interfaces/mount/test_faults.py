@@ -365,10 +365,12 @@ def test_unmount_without_a_cluster_copies_unsaved_files_locally(
             stack.enter_context(
                 subprocess.Popen(
                     [sys.executable, "-c", DIRTY_FILE_SCRIPT, str(mounts[name].directory / f"held-{name}")],
-                    stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
                 )
-            ) for name in ("hard", "soft")
-        ]  # fmt: skip
+            )
+            for name in ("hard", "soft")
+        ]
         for holder in holders:
             assert holder.stdout is not None
             holder.stdout.readline()

@@ -25,9 +25,7 @@ from tests.support.stages import quick_first
 NOW, OMIT = (1 << 30) - 1, (1 << 30) - 2  # UTIME_NOW and UTIME_OMIT of utimensat
 OVERLONG_NAME = "x" * 256
 
-pytestmark = [
-    pytest.mark.cluster, pytest.mark.skipif(os.getuid() != 0, reason="only root may act for others")
-]  # fmt: skip
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.getuid() != 0, reason="only root may act for others")]
 
 
 KINDS_WITH_MODES = [kind for kind in CREATE_BY_KIND if kind != "symlink"]
@@ -202,9 +200,11 @@ def test_writes_clear_set_id_bits_as_on_a_local_disk(compare: Callable[..., None
         create_file("a")
         for uid in (ADA, 0):
             for how in (
-                lambda: write("a", b"abc"), lambda: write("a", b"abc", os.O_APPEND),
-                lambda: os.truncate("a", 1), lambda: open_and_close("a", os.O_WRONLY | os.O_TRUNC),
-            ):  # fmt: skip
+                lambda: write("a", b"abc"),
+                lambda: write("a", b"abc", os.O_APPEND),
+                lambda: os.truncate("a", 1),
+                lambda: open_and_close("a", os.O_WRONLY | os.O_TRUNC),
+            ):
                 os.chmod("a", mode)
                 with as_user(uid, uid):
                     do(how)
@@ -228,10 +228,18 @@ def test_timestamp_updates_match_a_local_disk(compare: Callable[..., None]) -> N
         do.track_times("a", os.removexattr, "a", "user.note")
         os.mkdir("d")
         for call in (
-            (os.rename, "a", "d/a"), (os.rename, "d/a", "d/b"), (os.symlink, "x", "d/s"), (os.mkdir, "d/e"),
-            (os.mkfifo, "d/f"), (os.rmdir, "d"), (os.rmdir, "d/e"), (os.unlink, "d/f"), (os.rename, "d/b", "b"),
-            (os.chmod, "d", 0o700), (os.rename, "d", "e"),
-        ):  # fmt: skip
+            (os.rename, "a", "d/a"),
+            (os.rename, "d/a", "d/b"),
+            (os.symlink, "x", "d/s"),
+            (os.mkdir, "d/e"),
+            (os.mkfifo, "d/f"),
+            (os.rmdir, "d"),
+            (os.rmdir, "d/e"),
+            (os.unlink, "d/f"),
+            (os.rename, "d/b", "b"),
+            (os.chmod, "d", 0o700),
+            (os.rename, "d", "e"),
+        ):
             do.track_times(". d", *call)
 
     compare(scenario)
@@ -242,9 +250,13 @@ def test_utimensat_matches_a_local_disk(compare: Callable[..., None], kind: str)
     def scenario(do: CallRecorder) -> None:
         CREATE_BY_KIND[kind]("a")
         for requested in (
-            (1900000000, 0, 1950000000, 5), (0, OMIT, 1950000001, 5), (19, 1, 0, OMIT), (0, OMIT, 0, OMIT),
-            (2147483648, 0, 4294967296, 0), (-5, 0, -7, 3),
-        ):  # fmt: skip
+            (1900000000, 0, 1950000000, 5),
+            (0, OMIT, 1950000001, 5),
+            (19, 1, 0, OMIT),
+            (0, OMIT, 0, OMIT),
+            (2147483648, 0, 4294967296, 0),
+            (-5, 0, -7, 3),
+        ):
             do.track_times("a", set_times, "a", *requested)
             do(atime_and_mtime, "a")
         do.track_times("a", set_times, "a", 0, NOW, 0, NOW)
@@ -272,9 +284,18 @@ def test_rename_over_every_file_type_matches_a_local_disk(compare: Callable[...,
         os.mkdir("d")
         create_file("d/f")
         for source, target in (
-            ("a", "d"), ("d", "a"), ("d", "d/e"), ("d/f", "d"), ("d", "."), ("none", "d"), ("a", "no/b"),
-            ("d/f/g", "x"), ("a", "d/f/g"), ("a", "a"), ("a", "d/a"),
-        ):  # fmt: skip
+            ("a", "d"),
+            ("d", "a"),
+            ("d", "d/e"),
+            ("d/f", "d"),
+            ("d", "."),
+            ("none", "d"),
+            ("a", "no/b"),
+            ("d/f/g", "x"),
+            ("a", "d/f/g"),
+            ("a", "a"),
+            ("a", "d/a"),
+        ):
             do(os.rename, source, target)
         do(lambda: sorted(os.listdir("d")))
 
@@ -373,10 +394,17 @@ def test_permission_checks_match_a_local_disk(compare: Callable[..., None], mode
                 for flags in (os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_TRUNC, os.O_WRONLY | os.O_APPEND):
                     do(open_and_close, "d/f", flags)
                 for call in (
-                    (os.listdir, "d"), (portable_stat, "d/f"), (os.truncate, "d/f", 0), (os.utime, "d/f"),
-                    (create_file, "d/n"), (os.unlink, "d/n"), (os.mkdir, "d/m"), (os.rmdir, "d/m"),
-                    (os.symlink, "x", "d/l"), (os.unlink, "d/l"),
-                ):  # fmt: skip
+                    (os.listdir, "d"),
+                    (portable_stat, "d/f"),
+                    (os.truncate, "d/f", 0),
+                    (os.utime, "d/f"),
+                    (create_file, "d/n"),
+                    (os.unlink, "d/n"),
+                    (os.mkdir, "d/m"),
+                    (os.rmdir, "d/m"),
+                    (os.symlink, "x", "d/l"),
+                    (os.unlink, "d/l"),
+                ):
                     do(*call)
 
     compare(scenario)
@@ -389,10 +417,19 @@ def test_descriptor_operations_match_a_local_disk(compare: Callable[..., None]) 
         for flags in (os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_RDWR | os.O_APPEND):
             file = os.open("f", flags)
             for call, *arguments in (
-                (os.read, 3), (os.write, b"x"), (os.pwrite, b"p", 0), (os.pread, 100, 0), (os.ftruncate, 4),
-                (os.lseek, 0, os.SEEK_END), (os.lseek, -1, os.SEEK_SET), (os.write, b"end"), (os.pread, 100, 0),
-                (os.ftruncate, -1), (os.posix_fallocate, 0, 100), (os.posix_fallocate, 0, 0),
-            ):  # fmt: skip
+                (os.read, 3),
+                (os.write, b"x"),
+                (os.pwrite, b"p", 0),
+                (os.pread, 100, 0),
+                (os.ftruncate, 4),
+                (os.lseek, 0, os.SEEK_END),
+                (os.lseek, -1, os.SEEK_SET),
+                (os.write, b"end"),
+                (os.pread, 100, 0),
+                (os.ftruncate, -1),
+                (os.posix_fallocate, 0, 100),
+                (os.posix_fallocate, 0, 0),
+            ):
                 do.results.append((flags, call.__name__, _result_or_errno(call, file, *arguments)))
             os.close(file)
             do(portable_stat, "f")
@@ -406,9 +443,15 @@ def test_unlinked_open_files_match_a_local_disk(compare: Callable[..., None]) ->
         file = os.open("f", os.O_RDWR)
         os.unlink("f")
         for call, *arguments in (
-            (os.write, b"abc"), (os.pread, 9, 0), (os.ftruncate, 1), (os.fchmod, 0o600), (os.fchown, 5, 5), (os.fsync,),
-            (portable_stat,), (os.utime,),
-        ):  # fmt: skip
+            (os.write, b"abc"),
+            (os.pread, 9, 0),
+            (os.ftruncate, 1),
+            (os.fchmod, 0o600),
+            (os.fchown, 5, 5),
+            (os.fsync,),
+            (portable_stat,),
+            (os.utime,),
+        ):
             do.results.append((call.__name__, _result_or_errno(call, file, *arguments)))
         os.close(file)
         os.mkdir("d")

@@ -56,8 +56,10 @@ def test_git_clones_commits_and_checks_out_across_mounts(place: SharedDirectory,
 
 def test_make_builds_and_rebuilds_across_mounts(place: SharedDirectory) -> None:
     for name, text in {
-        "main.c": MAIN_SOURCE, "number.c": "int number(void) { return 42; }\n", "Makefile": MAKEFILE
-    }.items():  # fmt: skip
+        "main.c": MAIN_SOURCE,
+        "number.c": "int number(void) { return 42; }\n",
+        "Makefile": MAKEFILE,
+    }.items():
         (place.here / name).write_text(text)
     run_program("make", cwd=place.here)
     assert run_program(place.there / "program") == "42\n"

@@ -100,9 +100,18 @@ def test_openssh_serves_a_mount(place: SharedDirectory, tmp_path: Path) -> None:
     place.fs.write(f"{place.path}/report", b"written elsewhere")
     options = "ProxyCommand=unshare --mount sh -e server", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null"
     run(
-        "sftp", "-F", "none", "-i", "user-key", *(f"-o{option}" for option in options), "-b", "-", "root@localhost",
-        cwd=tmp_path, input="put -p large /incoming/part\nrename /incoming/part /incoming/done\nget /report fetched\n",
-    )  # fmt: skip
+        "sftp",
+        "-F",
+        "none",
+        "-i",
+        "user-key",
+        *(f"-o{option}" for option in options),
+        "-b",
+        "-",
+        "root@localhost",
+        cwd=tmp_path,
+        input="put -p large /incoming/part\nrename /incoming/part /incoming/done\nget /report fetched\n",
+    )
     assert place.fs.read(f"{place.path}/incoming/done") == content
     assert os.listdir(place.there / "incoming") == ["done"]
     assert (tmp_path / "fetched").read_bytes() == b"written elsewhere"

@@ -36,10 +36,13 @@ class Endpoint(NamedTuple):
     def client(self, key: str = "", secret: str = "", **options: Any) -> Any:
         """Return a boto3 client that does not retry."""
         return boto3.client(
-            "s3", endpoint_url=self.url, region_name="us-east-1", aws_access_key_id=key or self.key,
+            "s3",
+            endpoint_url=self.url,
+            region_name="us-east-1",
+            aws_access_key_id=key or self.key,
             aws_secret_access_key=secret or self.secret,
             config=Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"}, **options),
-        )  # fmt: skip
+        )
 
 
 @pytest.fixture(scope="package")  # not the session: an idle node would use CPU time during all later tests

@@ -126,9 +126,16 @@ def _body_length(head: bytearray, request: bytes) -> int:
 
 
 def signed(
-    endpoint: Endpoint, target: str, *, method: str = "GET", key: str = "", secret: str = "", url: bool = False,
-    host: str = HOST, **headers: str,
-) -> bytes:  # fmt: skip
+    endpoint: Endpoint,
+    target: str,
+    *,
+    method: str = "GET",
+    key: str = "",
+    secret: str = "",
+    url: bool = False,
+    host: str = HOST,
+    **headers: str,
+) -> bytes:
     """Return a request signed like an AWS SDK's, presigned if ``url``. In header names, ``_`` stands for ``-``."""
     request = AWSRequest(
         method, f"http://{host}{target}", headers={name.replace("_", "-"): value for name, value in headers.items()}

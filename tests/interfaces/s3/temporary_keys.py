@@ -16,10 +16,14 @@ NO_RETRIES = Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"}
 def s3_with(gateway: Endpoint, response: Any, **options: Any) -> Any:
     key = response["Credentials"]
     return boto3.client(
-        "s3", endpoint_url=gateway.url, region_name="us-east-1", aws_access_key_id=key["AccessKeyId"],
-        aws_secret_access_key=key["SecretAccessKey"], aws_session_token=key["SessionToken"],
+        "s3",
+        endpoint_url=gateway.url,
+        region_name="us-east-1",
+        aws_access_key_id=key["AccessKeyId"],
+        aws_secret_access_key=key["SecretAccessKey"],
+        aws_session_token=key["SessionToken"],
         config=NO_RETRIES.merge(Config(**options)),
-    )  # fmt: skip
+    )
 
 
 def sts(endpoint: Endpoint, key: str = "", secret: str = "") -> Any:

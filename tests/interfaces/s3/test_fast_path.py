@@ -29,10 +29,16 @@ def filled(ways: GatewayPair, s3: Any, bucket: str) -> str:
     s3.put_object(Bucket=bucket, Key="ä b+c%", Body=b"encoded")
     s3.put_object(Bucket=bucket, Key="folder/", Body=b"")
     s3.put_object(
-        Bucket=bucket, Key="a/described", Body=b"1", ContentType="text/html; charset=utf-8", CacheControl="no-cache",
-        ContentDisposition='attachment; filename="ä"', Metadata={"colour": "red", "x-amz-request-id": "x"},
-        Tagging="a=b&c=d", ChecksumAlgorithm="SHA256",
-    )  # fmt: skip
+        Bucket=bucket,
+        Key="a/described",
+        Body=b"1",
+        ContentType="text/html; charset=utf-8",
+        CacheControl="no-cache",
+        ContentDisposition='attachment; filename="ä"',
+        Metadata={"colour": "red", "x-amz-request-id": "x"},
+        Tagging="a=b&c=d",
+        ChecksumAlgorithm="SHA256",
+    )
     fs = ways.endpoint.fs
     fs.write(f"/{bucket}/own", b"by another client", content_type="a/b", metadata={"n ö": "1", "ü": "ö"})
     s3.put_object(Bucket=bucket, Key="appended", Body=b"1")
@@ -48,11 +54,18 @@ KEYS = ("plain", "empty", "a/described", "own", "%C3%A4%20b%2Bc%25")
 def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled: str, method: str) -> None:
     sdk = {"User_Agent": "Boto3/1", "amz_sdk_invocation_id": "1", "amz_sdk_request": "attempt=1"}
     variants: list[dict[str, Any]] = [
-        {}, sdk, sdk | {"x_amz_checksum_mode": "ENABLED"}, {"url": True}, {"host": f"{filled}.localhost"},
-        {"query": f"?x-id={method.title()}Object"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
-        {"Content_Type": "application/xml", "x_amz_checksum_mode": "enabled"}, {"X_Forwarded_For": "192.0.2.1"},
+        {},
+        sdk,
+        sdk | {"x_amz_checksum_mode": "ENABLED"},
+        {"url": True},
+        {"host": f"{filled}.localhost"},
+        {"query": f"?x-id={method.title()}Object"},
+        {"x_amz_api_version": "2006-03-01"},
+        {"x_amz_acl": "ignored"},
+        {"Content_Type": "application/xml", "x_amz_checksum_mode": "enabled"},
+        {"X_Forwarded_For": "192.0.2.1"},
         {"If_Match": "*"},
-    ]  # fmt: skip
+    ]
     for key in KEYS if method == "GET" else (*KEYS, "long", "appended"):
         for variant in variants:
             target = f"/{key}" if "host" in variant else f"/{filled}/{key}{variant.get('query', '')}"
@@ -67,10 +80,16 @@ def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled:
 @pytest.mark.parametrize(
     ("key", "byte_range", "status"),
     [
-        ("plain", "1-3", 206), ("plain", "4000-9999", 206), ("plain", "3-1", 200), ("a/described", "0-", 206),
-        ("long", "-65616", 206), ("long", "70000-135615", 206), ("medium", "5-", 206), ("medium", "", 200),
+        ("plain", "1-3", 206),
+        ("plain", "4000-9999", 206),
+        ("plain", "3-1", 200),
+        ("a/described", "0-", 206),
+        ("long", "-65616", 206),
+        ("long", "70000-135615", 206),
+        ("medium", "5-", 206),
+        ("medium", "", 200),
     ],
-)  # fmt: skip
+)
 def test_fast_path_serves_ranges_and_medium_objects(
     ways: GatewayPair, filled: str, s3: Any, key: str, byte_range: str, status: int
 ) -> None:
@@ -103,26 +122,58 @@ def test_other_requests_get_the_same_response_on_both_paths(ways: GatewayPair, f
         signed(endpoint, target, method=method)
         for method in ("GET", "HEAD")
         for target in (
-            at, f"/{filled}/long", f"/{filled}/appended", f"/{filled}/missing", f"/{filled}/plain/below",
-            f"/{filled}/folder/", f"/{filled}/a", f"/{filled}", "/no-bucket/plain", f"/{filled}/a//b",
-            f"/{filled}/../x", f"{at}?partNumber=1", f"{at}?versionId=null", f"{at}?response-content-type=a%2Fb",
-            f"{at}?tagging", f"{at}?x-id=Other", "/readyz", f"/{filled}//plain", f"/{filled}///plain", f"/{filled}//",
-            f"{at}?tomorrow", f"{at}?retention",
+            at,
+            f"/{filled}/long",
+            f"/{filled}/appended",
+            f"/{filled}/missing",
+            f"/{filled}/plain/below",
+            f"/{filled}/folder/",
+            f"/{filled}/a",
+            f"/{filled}",
+            "/no-bucket/plain",
+            f"/{filled}/a//b",
+            f"/{filled}/../x",
+            f"{at}?partNumber=1",
+            f"{at}?versionId=null",
+            f"{at}?response-content-type=a%2Fb",
+            f"{at}?tagging",
+            f"{at}?x-id=Other",
+            "/readyz",
+            f"/{filled}//plain",
+            f"/{filled}///plain",
+            f"/{filled}//",
+            f"{at}?tomorrow",
+            f"{at}?retention",
         )
-    ]  # fmt: skip
+    ]
     for headers in (
-        {"Range": "bytes=1-3"}, {"Range": "bytes=9999-"}, {"If_None_Match": "*"}, {"If_Match": '"no"'},
-        {"Origin": "http://a"}, {"x_amz_checksum_mode": "enabled"}, {"x_amz_checksum_mode": "x"}, {"x_amz_acl": "x"},
-        {"x_amz_expected_bucket_owner": "x"}, {"x_amz_meta_a": "b"}, {"Connection": "keep-alive"}, {"Accept": "a  b"},
+        {"Range": "bytes=1-3"},
+        {"Range": "bytes=9999-"},
+        {"If_None_Match": "*"},
+        {"If_Match": '"no"'},
+        {"Origin": "http://a"},
+        {"x_amz_checksum_mode": "enabled"},
+        {"x_amz_checksum_mode": "x"},
+        {"x_amz_acl": "x"},
+        {"x_amz_expected_bucket_owner": "x"},
+        {"x_amz_meta_a": "b"},
+        {"Connection": "keep-alive"},
+        {"Accept": "a  b"},
         {"x_amz_server_side_encryption_customer_algorithm": "AES256"},
-    ):  # fmt: skip
+    ):
         requests += [signed(endpoint, at, url=url, **headers) for url in (False, True)]
     year, end = str(datetime.now().year).encode(), b"\r\n\r\n"
     for changed in (
-        (b"/plain", b"/empty"), (b"Authorization", b"Author"), (b"Signature=", b"Signature=0"), (year, b"2001"),
-        (b"Date: " + year, b"Date: 2001"), (end, b"\r\nx-amz-checksum-mode: ENABLED" + end),
-        (end, b"\r\nContent-Length: 1" + end + b"x"), (b" HTTP", b"&a=b HTTP"), (b"Expires=3600", b"Expires=3601"),
-    ):  # fmt: skip
+        (b"/plain", b"/empty"),
+        (b"Authorization", b"Author"),
+        (b"Signature=", b"Signature=0"),
+        (year, b"2001"),
+        (b"Date: " + year, b"Date: 2001"),
+        (end, b"\r\nx-amz-checksum-mode: ENABLED" + end),
+        (end, b"\r\nContent-Length: 1" + end + b"x"),
+        (b" HTTP", b"&a=b HTTP"),
+        (b"Expires=3600", b"Expires=3601"),
+    ):
         requests += [signed(endpoint, at, url=url).replace(*changed) for url in (False, True)]
     requests += [signed(endpoint, at, secret="wrong"), signed(endpoint, at, key="nobody")]
     for data in requests:

@@ -53,17 +53,23 @@ def key(ways: GatewayPair, endpoint: Endpoint, bucket: str) -> tuple[str, str]:
 
 def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
     trailer = {
-        "x_amz_content_sha256": "STREAMING-UNSIGNED-PAYLOAD-TRAILER", "x_amz_trailer": "x-amz-checksum-crc32",
-        "x_amz_decoded_content_length": str(len(DATA)), "Content_Encoding": "aws-chunked",
+        "x_amz_content_sha256": "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+        "x_amz_trailer": "x-amz-checksum-crc32",
+        "x_amz_decoded_content_length": str(len(DATA)),
+        "Content_Encoding": "aws-chunked",
         "body": b"8\r\n%s\r\n0\r\nx-amz-checksum-crc32:%s\r\n\r\n" % (DATA, CRC32.encode()),
-    }  # fmt: skip
+    }
     variants: list[tuple[str, dict[str, Any]]] = [
-        ("plain", {}), ("with%20space%C3%A4", {}), ("named?x-id=PutObject", {}), ("trailer", trailer),
+        ("plain", {}),
+        ("with%20space%C3%A4", {}),
+        ("named?x-id=PutObject", {}),
+        ("trailer", trailer),
         ("sum", {"x_amz_checksum_crc32": CRC32, "x_amz_sdk_checksum_algorithm": "CRC32"}),
         ("md5", {"Content_MD5": MD5, "x_amz_content_sha256": "UNSIGNED-PAYLOAD", "x_amz_meta_mtime": "1.5"}),
-        ("private", {"x_amz_acl": "private"}), ("medium", {"body": DATA * 25_000}),
+        ("private", {"x_amz_acl": "private"}),
+        ("medium", {"body": DATA * 25_000}),
         ("described", {"Content_Type": "text/html", "Cache_Control": "no-cache", "x_amz_tagging": "a=b"}),
-    ]  # fmt: skip
+    ]
     fs = ways.endpoint.fs
 
     def stored() -> list[object]:
@@ -97,10 +103,16 @@ def test_fast_paths_drop_no_object_lock(ways: GatewayPair, key: tuple[str, str],
 def chunked_put(key: tuple[str, str], target: str) -> tuple[bytes, bytes]:
     """Return the head and the body of a PUT as boto3 sends it over TLS."""
     request = write(
-        key, target, b"", x_amz_content_sha256="STREAMING-UNSIGNED-PAYLOAD-TRAILER", Content_Encoding="aws-chunked",
-        x_amz_trailer="x-amz-checksum-crc32", x_amz_decoded_content_length=str(len(DATA)), Expect="100-continue",
+        key,
+        target,
+        b"",
+        x_amz_content_sha256="STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+        Content_Encoding="aws-chunked",
+        x_amz_trailer="x-amz-checksum-crc32",
+        x_amz_decoded_content_length=str(len(DATA)),
+        Expect="100-continue",
         Transfer_Encoding="chunked",
-    )  # fmt: skip
+    )
     pieces = (b"8\r\n%s\r\n" % DATA, b"0\r\nx-amz-checksum-crc32:%s\r\n\r\n" % CRC32.encode(), b"")
     return request, b"".join(b"%x\r\n%s\r\n" % (len(piece), piece) for piece in pieces)
 
@@ -152,11 +164,19 @@ def test_other_writes_get_the_same_response_on_both_paths(ways: GatewayPair, key
         for body in (b"other", None)
     ]
     for headers in (
-        {"Content_MD5": MD5}, {"x_amz_checksum_crc32": CRC32}, {"x_amz_content_sha256": "0" * 64},
-        {"If_None_Match": "*"}, {"If_Match": '"no"'}, {"x_amz_acl": "x"}, {"x_amz_storage_class": "GLACIER"},
-        {"x_amz_server_side_encryption": "AES256"}, {"x_amz_meta_a": "b" * 3000}, {"Cache_Control": "%" * 15_000},
-        {"Content_Type": "a" * 2000}, {"x_amz_checksum_type": "COMPOSITE"},
-    ):  # fmt: skip
+        {"Content_MD5": MD5},
+        {"x_amz_checksum_crc32": CRC32},
+        {"x_amz_content_sha256": "0" * 64},
+        {"If_None_Match": "*"},
+        {"If_Match": '"no"'},
+        {"x_amz_acl": "x"},
+        {"x_amz_storage_class": "GLACIER"},
+        {"x_amz_server_side_encryption": "AES256"},
+        {"x_amz_meta_a": "b" * 3000},
+        {"Cache_Control": "%" * 15_000},
+        {"Content_Type": "a" * 2000},
+        {"x_amz_checksum_type": "COMPOSITE"},
+    ):
         requests.append(write(key, at, b"other", **headers))
     for headers in ({"Content_MD5": MD5}, {"x_amz_content_sha256": "0" * 64}, {"If_None_Match": "*"}):
         requests.append(write(key, at, b"other" * 40_000, **headers))

@@ -36,10 +36,13 @@ def connect(cluster: LocalCluster, attempts: int) -> Any:
     """Return a boto3 client that makes at most ``attempts`` attempts per request."""
     found = cluster.s3_environment
     return boto3.client(
-        "s3", endpoint_url=found["AWS_ENDPOINT_URL"], region_name=found["AWS_REGION"],
-        aws_access_key_id=found["AWS_ACCESS_KEY_ID"], aws_secret_access_key=found["AWS_SECRET_ACCESS_KEY"],
+        "s3",
+        endpoint_url=found["AWS_ENDPOINT_URL"],
+        region_name=found["AWS_REGION"],
+        aws_access_key_id=found["AWS_ACCESS_KEY_ID"],
+        aws_secret_access_key=found["AWS_SECRET_ACCESS_KEY"],
         config=Config(retries={"total_max_attempts": attempts}),
-    )  # fmt: skip
+    )
 
 
 def put_stream(s3: Any, bucket: str, pieces: Iterator[bytes], size: int, md5: bytes) -> None:

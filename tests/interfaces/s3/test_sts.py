@@ -47,9 +47,13 @@ def gateway(tmp_path_factory: pytest.TempPathFactory, issuers: tuple[Issuer, Iss
 
 def sts(gateway: Endpoint) -> Any:
     return boto3.client(
-        "sts", endpoint_url=gateway.url, region_name="us-east-1", aws_access_key_id=gateway.key,
-        aws_secret_access_key=gateway.secret, config=NO_RETRIES,
-    )  # fmt: skip
+        "sts",
+        endpoint_url=gateway.url,
+        region_name="us-east-1",
+        aws_access_key_id=gateway.key,
+        aws_secret_access_key=gateway.secret,
+        config=NO_RETRIES,
+    )
 
 
 def assume(gateway: Endpoint, jwt: str, **parameters: Any) -> Any:
@@ -112,11 +116,14 @@ def test_expired_key_is_reported_as_expired(gateway: Endpoint, issuer: Issuer) -
 def test_errors_have_the_codes_of_sts(gateway: Endpoint, issuers: tuple[Issuer, Issuer]) -> None:
     issuer, broken = issuers
     for jwt, code in (
-        ("not a JWT", "InvalidIdentityToken"), (issuer.jwt(aud="other"), "InvalidIdentityToken"),
+        ("not a JWT", "InvalidIdentityToken"),
+        (issuer.jwt(aud="other"), "InvalidIdentityToken"),
         (issuer.jwt(iss="https://other.example.org"), "InvalidIdentityToken"),
-        (issuer.jwt(key=new_key()), "InvalidIdentityToken"), (issuer.jwt(groups=["other"]), "AccessDenied"),
-        (issuer.jwt(exp=int(time.time()) - 3600), "ExpiredTokenException"), (broken.jwt(), "IDPCommunicationError"),
-    ):  # fmt: skip
+        (issuer.jwt(key=new_key()), "InvalidIdentityToken"),
+        (issuer.jwt(groups=["other"]), "AccessDenied"),
+        (issuer.jwt(exp=int(time.time()) - 3600), "ExpiredTokenException"),
+        (broken.jwt(), "IDPCommunicationError"),
+    ):
         assert error_of(assume, gateway, jwt)[0] == code
 
 
@@ -131,14 +138,15 @@ def test_session_policies_and_other_actions_are_rejected_by_name(gateway: Endpoi
 @pytest.mark.parametrize(
     ("form", "code"),
     [
-        (b"", "MissingAction"), (b"Action=AssumeRoleWithWebIdentity", "MissingParameter"),
+        (b"", "MissingAction"),
+        (b"Action=AssumeRoleWithWebIdentity", "MissingParameter"),
         (b"Action=AssumeRoleWithWebIdentity&WebIdentityToken=x&DurationSeconds=1h", "ValidationError"),
         (b"Action=AssumeRoleWithWebIdentity&WebIdentityToken=x&DurationSeconds=0", "ValidationError"),
         (b"Action=AssumeRoleWithWebIdentity&WebIdentityToken=" + b"x" * 40_000, "ValidationError"),
         (b"Action=\xff", "ValidationError"),
     ],
     ids=lambda value: str(value)[-20:],
-)  # fmt: skip
+)
 def test_malformed_requests(gateway: Endpoint, form: bytes, code: str) -> None:
     with urllib3.PoolManager() as http:
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -160,11 +168,15 @@ def test_boto3_exchanges_a_real_provider_s_token_by_itself(
             for name in [name for name in os.environ if name.startswith("AWS_")]:
                 monkeypatch.delenv(name)
             for name, value in {
-                "AWS_ENDPOINT_URL_S3": gateway.url, "AWS_ENDPOINT_URL_STS": gateway.url, "AWS_ROLE_ARN": ROLE,
-                "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "jwt"), "AWS_DEFAULT_REGION": "us-east-1",
-                "AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.devnull,
+                "AWS_ENDPOINT_URL_S3": gateway.url,
+                "AWS_ENDPOINT_URL_STS": gateway.url,
+                "AWS_ROLE_ARN": ROLE,
+                "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "jwt"),
+                "AWS_DEFAULT_REGION": "us-east-1",
+                "AWS_EC2_METADATA_DISABLED": "true",
+                "AWS_CONFIG_FILE": os.devnull,
                 "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
-            }.items():  # fmt: skip
+            }.items():
                 monkeypatch.setenv(name, value)
             session = boto3.Session()
             assert session.client("sts").meta.endpoint_url == gateway.url  # before anything is sent

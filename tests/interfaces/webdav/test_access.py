@@ -46,11 +46,16 @@ def test_token_permissions_limit_what_a_client_can_read_and_write(cluster: DavCl
     drive = DavClient(cluster.urls[0], fs.admin.tokens.create(name, [f"writer:{folder}/in", f"reader:{folder}/read"]))
     assert drive("PUT", f"{folder}/in/a", "3").status == 204
     rejected = [
-        drive("PUT", f"{folder}/out/b", "x"), drive("GET", f"{folder}/out/b"), drive("PROPFIND", f"{folder}/out"),
-        drive("PUT", f"{folder}/read/c", "x"), drive("DELETE", folder), drive("MKCOL", f"{folder}/new"),
-        drive("MOVE", f"{folder}/in/a", Destination=f"{folder}/out/a"), drive("COPY", folder, Destination="/copy"),
+        drive("PUT", f"{folder}/out/b", "x"),
+        drive("GET", f"{folder}/out/b"),
+        drive("PROPFIND", f"{folder}/out"),
+        drive("PUT", f"{folder}/read/c", "x"),
+        drive("DELETE", folder),
+        drive("MKCOL", f"{folder}/new"),
+        drive("MOVE", f"{folder}/in/a", Destination=f"{folder}/out/a"),
+        drive("COPY", folder, Destination="/copy"),
         drive("LOCK", f"{folder}/out/b", "<x/>"),
-    ]  # fmt: skip
+    ]
     assert [response.status for response in rejected] == [403] * len(rejected)
     drive.lock(f"{folder}/in/a")
     for path, below in (("/", folder), (folder, f"{folder}/in")):

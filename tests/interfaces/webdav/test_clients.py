@@ -41,8 +41,10 @@ def start_server(cluster: LocalCluster, *options: str) -> tuple[subprocess.Popen
     address = f"127.0.0.1:{port}"
     process = subprocess.Popen(
         [*raftfs_command(), "webdav", "run", "--listen", address, "--exit-with-stdin", *options],
-        env=raftfs_environment() | cluster.environment, stdin=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+        env=raftfs_environment() | cluster.environment,
+        stdin=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
     assert process.stderr is not None
     for line in process.stderr:
         if b"WebDAV server" in line:
@@ -87,9 +89,14 @@ def require_program(program: str) -> None:
 
 def run_shell(command: str, folder: Path, **variables: str) -> str:
     done = subprocess.run(
-        ["bash", "-c", command], cwd=folder, env=os.environ | {"HOME": str(folder)} | variables, capture_output=True,
-        text=True, timeout=600, check=False,
-    )  # fmt: skip
+        ["bash", "-c", command],
+        cwd=folder,
+        env=os.environ | {"HOME": str(folder)} | variables,
+        capture_output=True,
+        text=True,
+        timeout=600,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr + done.stdout
     return done.stdout
 
@@ -106,9 +113,12 @@ def test_litmus_compliance_suite_passes(server: DavServers, tmp_path: Path) -> N
 def test_rclone_syncs_moves_and_purges_a_tree(server: DavServers, source: Path, tmp_path: Path) -> None:
     require_program("rclone")
     remote = {
-        "RCLONE_CONFIG_R_TYPE": "webdav", "RCLONE_CONFIG_R_URL": server.secure_url, "RCLONE_CONFIG_R_VENDOR": "other",
-        "RCLONE_CONFIG_R_BEARER_TOKEN": server.password, "RCLONE_CA_CERT": str(server.cluster.ca),
-    }  # fmt: skip
+        "RCLONE_CONFIG_R_TYPE": "webdav",
+        "RCLONE_CONFIG_R_URL": server.secure_url,
+        "RCLONE_CONFIG_R_VENDOR": "other",
+        "RCLONE_CONFIG_R_BEARER_TOKEN": server.password,
+        "RCLONE_CA_CERT": str(server.cluster.ca),
+    }
     run_shell("rclone sync source r:rclone/tree", tmp_path, **remote)
     run_shell("rclone check --download source r:rclone/tree", tmp_path, **remote)
     run_shell("rclone moveto r:rclone/tree r:rclone/moved", tmp_path, **remote)

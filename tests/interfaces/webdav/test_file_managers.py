@@ -25,9 +25,11 @@ EXPLORER_LOCK = (
     "<D:locktype><D:write/></D:locktype><D:owner><D:href>OFFICE-PC\\ada</D:href></D:owner></D:lockinfo>"
 )
 TIMES = {
-    "Win32CreationTime": "Fri, 18 Dec 2026 09:40:11 GMT", "Win32LastAccessTime": "Sun, 20 Dec 2026 09:40:11 GMT",
-    "Win32LastModifiedTime": "Sat, 19 Dec 2026 09:40:11 GMT", "Win32FileAttributes": "00000020",
-}  # fmt: skip
+    "Win32CreationTime": "Fri, 18 Dec 2026 09:40:11 GMT",
+    "Win32LastAccessTime": "Sun, 20 Dec 2026 09:40:11 GMT",
+    "Win32LastModifiedTime": "Sat, 19 Dec 2026 09:40:11 GMT",
+    "Win32FileAttributes": "00000020",
+}
 EXPLORER_PROPPATCH = (
     '<?xml version="1.0" encoding="utf-8" ?><D:propertyupdate xmlns:D="DAV:" xmlns:Z="urn:schemas-microsoft-com:">'
     f"<D:set><D:prop>{''.join(f'<Z:{name}>{value}</Z:{name}>' for name, value in TIMES.items())}</D:prop></D:set>"

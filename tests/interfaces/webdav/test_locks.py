@@ -23,10 +23,13 @@ def test_exclusive_lock_applies_on_all_servers(
     rejected = other("LOCK", path, LOCK.format(scope="exclusive"))
     assert (rejected.status, b"no-conflicting-lock" in rejected.body) == (423, True)
     changes = [
-        other("PUT", path, "2"), other("DELETE", path), other("MOVE", path, Destination=f"{folder}/g"),
-        other("PROPPATCH", path, '<propertyupdate xmlns="DAV:"/>'), other("DELETE", folder),
+        other("PUT", path, "2"),
+        other("DELETE", path),
+        other("MOVE", path, Destination=f"{folder}/g"),
+        other("PROPPATCH", path, '<propertyupdate xmlns="DAV:"/>'),
+        other("DELETE", folder),
         other("MOVE", folder, Destination=f"{folder}-moved"),
-    ]  # fmt: skip
+    ]
     assert {response.status for response in changes} == {423}
     assert f"<D:href>{path}</D:href>".encode() in changes[0].body
     assert token.encode() in other("PROPFIND", path, Depth="0").body

@@ -46,10 +46,17 @@ def test_lock_is_effective_unless_an_earlier_one_conflicts_with_it() -> None:
     rng = random.Random(choose_seed())
     for _ in range(300):
         found = [
-            DavLock("/" + "/".join(rng.choices("ab", k=rng.randrange(4))), rng.random() < 0.4,
-                 rng.random() < 0.5, "", "", str(number), number)
+            DavLock(
+                "/" + "/".join(rng.choices("ab", k=rng.randrange(4))),
+                rng.random() < 0.4,
+                rng.random() < 0.5,
+                "",
+                "",
+                str(number),
+                number,
+            )
             for number in range(rng.randrange(12))
-        ]  # fmt: skip
+        ]
         expected = [
             lock for index, lock in enumerate(found) if not any(lock.conflicts_with(one) for one in found[:index])
         ]

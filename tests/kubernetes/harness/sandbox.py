@@ -49,9 +49,14 @@ def start(folder: Path) -> Iterator[Sandbox]:
     log = folder / "init.log"
     with log.open("wb") as output:
         unshare = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-            cwd=ROOT, env=programs.environment(folder), start_new_session=True,
-        )  # fmt: skip
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            cwd=ROOT,
+            env=programs.environment(folder),
+            start_new_session=True,
+        )
     try:
         end = time.monotonic() + _START_S_MAX
         while not (folder / node.READY).exists():

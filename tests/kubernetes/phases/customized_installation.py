@@ -81,10 +81,20 @@ async def _check_gateways(team: Kubernetes) -> None:
     """The certificates fit the names, the API accepts a load balancer's options, and one replica can be evicted."""
     secret = (team.folder / "files-secrets/app.secret").read_text().strip()
     await team.run(
-        "curl", "--fail", "--cacert", "files-secrets/ca.crt", "--aws-sigv4", "aws:amz:us-east-1:s3",
-        "--user", f"app:{secret}", "--header", "x-amz-content-sha256:UNSIGNED-PAYLOAD",
-        "--upload-file", "values.yaml", "https://store-s3.team.svc:7410/uploads/values.yaml",
-    )  # fmt: skip
+        "curl",
+        "--fail",
+        "--cacert",
+        "files-secrets/ca.crt",
+        "--aws-sigv4",
+        "aws:amz:us-east-1:s3",
+        "--user",
+        f"app:{secret}",
+        "--header",
+        "x-amz-content-sha256:UNSIGNED-PAYLOAD",
+        "--upload-file",
+        "values.yaml",
+        "https://store-s3.team.svc:7410/uploads/values.yaml",
+    )
     async with _connect(team) as client:
         uploaded = await client.read("/uploads/values.yaml")
     expect(uploaded == (team.folder / "values.yaml").read_bytes(), "the file that was uploaded over S3 has changed")

@@ -30,8 +30,16 @@ _NAME: Final = "interrupted"  # of the driver, the StorageClass, the namespace a
 _CLAIMS: Final = f"/api/v1/namespaces/{_NAME}/persistentvolumeclaims"
 _SECRETS: Final = f"/api/v1/namespaces/{_NAME}/secrets"
 _WRITES: Final = {
-    "create", "patch", "delete", "transaction", "write", "undelete", "set_quota", "token_create", "token_revoke"
-}  # fmt: skip
+    "create",
+    "patch",
+    "delete",
+    "transaction",
+    "write",
+    "undelete",
+    "set_quota",
+    "token_create",
+    "token_revoke",
+}
 _WRITES_MAX: Final = 8  # in one step
 
 

@@ -120,9 +120,13 @@ async def _rejections(bank: Tenant) -> None:
 
 async def _quota_and_expansion(shop: Tenant) -> None:
     restricted = {
-        "runAsNonRoot": True, "runAsUser": 1234, "runAsGroup": 1234, "allowPrivilegeEscalation": False,
-        "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"},
-    }  # fmt: skip
+        "runAsNonRoot": True,
+        "runAsUser": 1234,
+        "runAsGroup": 1234,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
     container = {"name": "app", "image": shop.scenario.release.image, "command": ["sleep", "infinity"]}
     container |= {"securityContext": restricted, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "uploads"}}

@@ -235,14 +235,20 @@ async def wait_for_event(scenario: KubernetesScenario, value: str, text: str, by
 
 def pod_spec(scenario: KubernetesScenario, command: list[str]) -> Object:
     restricted = {
-        "runAsNonRoot": True, "runAsUser": 1234, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]},
+        "runAsNonRoot": True,
+        "runAsUser": 1234,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
         "seccompProfile": {"type": "RuntimeDefault"},
-    }  # fmt: skip
+    }
     container = {
-        "name": "app", "image": scenario.release.image, "command": command, "securityContext": restricted,
+        "name": "app",
+        "image": scenario.release.image,
+        "command": command,
+        "securityContext": restricted,
         "env": [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
-    }  # fmt: skip
+    }
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     return {"containers": [container], "volumes": [volume], "terminationGracePeriodSeconds": 1}
 

@@ -93,10 +93,14 @@ async def test_bounded_reads_at_a_revision_are_identical_on_both_paths(tmp_path:
 
 async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
     deletes = [
-        ("d", "1", b" 409 "), ("d/a/b", "2", b"HTTP/1.1 4"), ("d/a", "3", b" 204 "),
-        ("d/a", "3", b"Replayed: true"), ("d/b", "3", b"idempotency_key_reused"), ("d/a", "4", b" 404 "),
+        ("d", "1", b" 409 "),
+        ("d/a/b", "2", b"HTTP/1.1 4"),
+        ("d/a", "3", b" 204 "),
+        ("d/a", "3", b"Replayed: true"),
+        ("d/b", "3", b"idempotency_key_reused"),
+        ("d/a", "4", b" 404 "),
         ("d/b?forward=never", "5", b" 204 "),
-    ]  # fmt: skip
+    ]
     async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
         for url in (first.slow_url, second.slow_url):
             for name in "ab":
@@ -111,9 +115,14 @@ async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> N
 
 async def test_conditional_deletes_get_identical_responses(tmp_path: Path) -> None:
     deletes = [
-        ("a", '"r2"', 412), ("a", '"other"', 412), ("a", '"r1", "r2"', 400), ("a", '"r1"', 204), ("a", '"r1"', 412),
-        ("b", "*", 204), ("b", "*", 412),
-    ]  # fmt: skip
+        ("a", '"r2"', 412),
+        ("a", '"other"', 412),
+        ("a", '"r1", "r2"', 400),
+        ("a", '"r1"', 204),
+        ("a", '"r1"', 412),
+        ("b", "*", 204),
+        ("b", "*", 412),
+    ]
     async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
         for url in (first.slow_url, second.slow_url):
             for name in "ab":
@@ -236,14 +245,14 @@ _HEADERS = st.sampled_from(
         "Authorization: Bearer raftfs_no",
         "Range: bytes=0-1",
         "If-None-Match: *",
-        "If-Match: \"r1\"",
+        'If-Match: "r1"',
         "Origin: http://elsewhere.example",
         "Cookie: a=b",
         "Raftfs-Meta-a: 1",
         "Raftfs-Meta-%61: 2",
         "Raftfs-Meta-: 3",
     ]
-)  # fmt: skip
+)
 _REQUESTS = st.tuples(
     st.sampled_from(["GET", "HEAD", "PUT", "PUT", "DELETE"]),
     st.tuples(_NAMES, _QUERIES).map("".join),

@@ -17,8 +17,17 @@ from tests.server.api.calls import ApiDriver
 
 TEXTS = ("abcd", "", "/ü %", "a/../b")
 FORMATTED_TEXTS = (
-    "a" * 32, "a" * 40, "a" * 64, "1", '"r1"', "*", "reader", "a:b", "s3:ObjectCreated:*", "arn:raftfs:sqs::a:webhook",
-)  # fmt: skip
+    "a" * 32,
+    "a" * 40,
+    "a" * 64,
+    "1",
+    '"r1"',
+    "*",
+    "reader",
+    "a:b",
+    "s3:ObjectCreated:*",
+    "arn:raftfs:sqs::a:webhook",
+)
 FILE_ROUTES = "files|dirs|rename|copy|compose|transactions|history/|undelete|forget|public|uploads|archive|bookmark"
 OTHER_ROUTES = (
     "buckets|quotas|history-|object-lock|retention|legal-hold|version-tags|snapshots|changes|undo|tokens|users|"

@@ -83,9 +83,18 @@ _WRITES = st.builds(
     acl=st.sampled_from(["", "private", "public-read"]),
 )
 _HEADERS = st.sampled_from(
-    [{}, {}, {}, {"If-None-Match": "*"}, {"If-Match": '"r1"'}, {"If-Match": "*"}, {"Raftfs-In-Place": "true"},
-     {"Raftfs-Meta-z": "1"}, {"Raftfs-Lease": "1:/lock"}]
-)  # fmt: skip
+    [
+        {},
+        {},
+        {},
+        {"If-None-Match": "*"},
+        {"If-Match": '"r1"'},
+        {"If-Match": "*"},
+        {"Raftfs-In-Place": "true"},
+        {"Raftfs-Meta-z": "1"},
+        {"Raftfs-Lease": "1:/lock"},
+    ]
+)
 _REQUESTS = st.tuples(
     st.sampled_from(["PUT", "PUT", "DELETE"]),
     _WRITES,

@@ -27,9 +27,15 @@ from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 
 _FLAGS = (
-    "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--window-size=1360,900", "--lang=en-GB",
-)  # fmt: skip
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--window-size=1360,900",
+    "--lang=en-GB",
+)
 _NAVIGATION_ERROR = re.compile(
     r"aborted by navigation|does not belong to the document|no node with given id|execution context|cannot find context"
     r"|navigated or closed",

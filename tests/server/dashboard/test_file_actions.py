@@ -50,10 +50,13 @@ def right_click(browser: Browser, name: str) -> None:
 
 
 def tap(browser: Browser, css: str) -> None:
-    x, y = browser.wait(css, lambda: browser.run(
-        f"const box = document.querySelector({css!r})?.getBoundingClientRect();"
-        "return box && [box.x + box.width / 2, box.y + box.height / 2]"
-    ))  # fmt: skip
+    x, y = browser.wait(
+        css,
+        lambda: browser.run(
+            f"const box = document.querySelector({css!r})?.getBoundingClientRect();"
+            "return box && [box.x + box.width / 2, box.y + box.height / 2]"
+        ),
+    )
     browser.send_cdp("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": x, "y": y}])
     browser.send_cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
 

@@ -114,9 +114,13 @@ def test_search_finds_files_in_subdirectories(browser: Browser, cluster: LocalCl
     log_in(browser, cluster, "/find")
     search = browser.find("#search")
     for text, found in (
-        ("REPORT Q3", ["Report Q3.pdf"]), ("[q", ["report [q3].txt"]), ("*.txt", ["notes.txt", "report [q3].txt"]),
-        ("2026/rep", []), ("x/rep", ["report [q3].txt"]), ("", ["2025", "2026"]),
-    ):  # fmt: skip
+        ("REPORT Q3", ["Report Q3.pdf"]),
+        ("[q", ["report [q3].txt"]),
+        ("*.txt", ["notes.txt", "report [q3].txt"]),
+        ("2026/rep", []),
+        ("x/rep", ["report [q3].txt"]),
+        ("", ["2025", "2026"]),
+    ):
         search.send_keys(Keys.CONTROL + "a")
         search.send_keys(Keys.DELETE, text)
         browser.wait(f"what {text!r} finds", lambda found=found: rendered_names(browser) == found)

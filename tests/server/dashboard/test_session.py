@@ -238,8 +238,13 @@ def test_stored_pages_and_other_origins_can_neither_read_nor_use_the_session(
             assert "raftfs_running" in results["cookies"], "ports share their cookies"
             results["cookies"] = token in results["cookies"]
             assert results == {
-                "storage": "{}", "cookies": False, "frame": None, "read": None, "embed": None, "write": "opaque",
-            }  # fmt: skip
+                "storage": "{}",
+                "cookies": False,
+                "frame": None,
+                "read": None,
+                "embed": None,
+                "write": "opaque",
+            }
         browser.console_errors()  # the browser reports what it has blocked
     assert not client.exists("/team/forged")
 
@@ -247,10 +252,12 @@ def test_stored_pages_and_other_origins_can_neither_read_nor_use_the_session(
 def s3_client(cluster: LocalCluster, key: str = "", secret: str = "") -> Any:
     environment = cluster.s3_environment
     return boto3.client(
-        "s3", endpoint_url=environment["AWS_ENDPOINT_URL"], region_name="us-east-1",
+        "s3",
+        endpoint_url=environment["AWS_ENDPOINT_URL"],
+        region_name="us-east-1",
         aws_access_key_id=key or environment["AWS_ACCESS_KEY_ID"],
         aws_secret_access_key=secret or environment["AWS_SECRET_ACCESS_KEY"],
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.deep

@@ -215,17 +215,28 @@ def test_markdown_is_rendered_without_running_scripts(browser: Browser, cluster:
     open_file(browser, "plan.md")
     assert browser.find(".markdown h1").text == f"A plan <script>{XSS_SCRIPT}</script>"
     for css, text in (
-        ("strong", "bold"), ("em", "plan"), ("code", "code <b>"), ("del", "old"), ("li li", "below"), (".task", "done"),
-        ("ol[start='3'] li", "four"), ("blockquote", "quoted"), ("th", "b"), ("td", "x | y"), ("pre", "# no heading"),
-    ):  # fmt: skip
+        ("strong", "bold"),
+        ("em", "plan"),
+        ("code", "code <b>"),
+        ("del", "old"),
+        ("li li", "below"),
+        (".task", "done"),
+        ("ol[start='3'] li", "four"),
+        ("blockquote", "quoted"),
+        ("th", "b"),
+        ("td", "x | y"),
+        ("pre", "# no heading"),
+    ):
         assert any(text in found for found in browser.texts(f".markdown {css}")), css
     links = browser.run(
         "return [...document.querySelectorAll('.markdown a')].map(a => [a.getAttribute('href'), a.target])"
     )
     assert links == [
-        ["https://example.org/a_(b)", "_blank"], ["#/md/other/notes.txt", ""], ["https://example.com/x", "_blank"],
+        ["https://example.org/a_(b)", "_blank"],
+        ["#/md/other/notes.txt", ""],
+        ["https://example.com/x", "_blank"],
         ["https://example.org/far.png", "_blank"],
-    ]  # fmt: skip
+    ]
     wait_until("the picture", lambda: browser.run("return document.querySelector('.markdown img').naturalWidth") == 30)
     assert axe_violations(browser) == []
     browser.click(".markdown a", "a file")

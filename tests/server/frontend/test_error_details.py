@@ -22,9 +22,13 @@ REASON = "n2 holds the only copy of 42 chunks"
 async def reject(exchange: Exchange, error: errors.RaftfsError, **headers: str) -> None:
     await exchange.read_body()
     problem = {
-        "type": "t", "title": error.title, "status": error.status, "code": error.code, "detail": error.detail,
+        "type": "t",
+        "title": error.title,
+        "status": error.status,
+        "code": error.code,
+        "detail": error.detail,
         "outcome": "not_applied",
-    }  # fmt: skip
+    }
     body = json.dumps(problem).encode()
     await exchange.respond(error.status, body, Raftfs_Error=error.code, Raftfs_Outcome="not_applied", **headers)
 

@@ -74,9 +74,13 @@ async def test_watch_from_a_pruned_revision_or_with_invalid_parameters_is_reject
         with pytest.raises(InvalidRequest, match="does not exist yet"):
             await anext(aiter(fs.watch(since=5)))
     for query, headers, status in (
-        ("since=1", {}, 410), ("", {"Last-Event-ID": "1"}, 410), ("", {"Last-Event-ID": "x"}, 400),
-        ("since=-1", {}, 400), ("prefix=/../a", {}, 400), ("path=/a", {}, 400),
-    ):  # fmt: skip
+        ("since=1", {}, 410),
+        ("", {"Last-Event-ID": "1"}, 410),
+        ("", {"Last-Event-ID": "x"}, 400),
+        ("since=-1", {}, 400),
+        ("prefix=/../a", {}, 400),
+        ("path=/a", {}, 400),
+    ):
         async with http.get(f"{url}/v1/watch?{query}", headers=headers) as response:
             assert response.status == status, query
 

@@ -48,8 +48,10 @@ async def test_interrupted_node_response_aborts_the_client_connection(open_front
         exchange.writer.close()
 
     async with (
-        ScriptedNode(script) as node, open_frontend([node.url]) as frontend, aiohttp.ClientSession() as http,
+        ScriptedNode(script) as node,
+        open_frontend([node.url]) as frontend,
+        aiohttp.ClientSession() as http,
         http.get(f"{frontend.url}/v1/files/f") as response,
-    ):  # fmt: skip
+    ):
         with pytest.raises(aiohttp.ClientPayloadError):
             await response.read()

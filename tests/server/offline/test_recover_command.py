@@ -146,8 +146,11 @@ def test_recovery_is_rejected_if_another_survivor_has_more_data(recover: RunReco
 @pytest.mark.parametrize("role", ["learner", "removed"])
 def test_dry_run_warns_if_the_survivor_was_not_a_voter(recover: RunRecover, tmp_path: Path, role: str) -> None:
     learner = msgspec.structs.replace(MEMBERS.members[2], voter=False)
-    with closing(build_node(tmp_path / "n3", members=MEMBERS.without_member("n3") if role == "removed" else
-                       MEMBERS.with_member(learner))):  # fmt: skip
+    with closing(
+        build_node(
+            tmp_path / "n3", members=MEMBERS.without_member("n3") if role == "removed" else MEMBERS.with_member(learner)
+        )
+    ):
         pass
     assert "CAUTION: n3" in recover("--data-dir", tmp_path / "n3", "--dry-run").out
 

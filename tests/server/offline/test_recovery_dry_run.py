@@ -98,10 +98,18 @@ def test_command_without_a_description_is_shown_by_its_tag(tmp_path: Path) -> No
 
 def test_every_command_has_a_description(tmp_path: Path) -> None:
     commands: list[Command] = [
-        MakeDirectory("/d"), Rename("/small", "/d/s"), Copy("/d/s", "/copy"), SetMetadata("/copy", {"a": "b"}),
-        Remove("/copy"), UploadBegin("/u", 1), UploadChunk(4, 0, REFS[1]),
-        UploadChunk(99, 0, REFS[1]), UploadAbort(4), UploadExpire(), CommitFile("/none/f", 1, data=b"x"),
-    ]  # fmt: skip
+        MakeDirectory("/d"),
+        Rename("/small", "/d/s"),
+        Copy("/d/s", "/copy"),
+        SetMetadata("/copy", {"a": "b"}),
+        Remove("/copy"),
+        UploadBegin("/u", 1),
+        UploadChunk(4, 0, REFS[1]),
+        UploadChunk(99, 0, REFS[1]),
+        UploadAbort(4),
+        UploadExpire(),
+        CommitFile("/none/f", 1, data=b"x"),
+    ]
     with closing(build_node(tmp_path / "n3")) as log:
         for command in commands:
             log.add(command, applied=False)
@@ -216,9 +224,7 @@ def test_entry_known_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> N
     ours = survey(tmp_path / "n3")
     assert ours.term_runs == [(1, TERM)]
     later = altered(ours, last_index=last + 1, last_term=TERM + 1, term_runs=[(1, TERM), (last + 1, TERM + 1)])
-    knows = altered(
-        ours, id="n1", uuid="uuid-1", last_index=last + 1, applied_index=last + 1, term_runs=[(1, TERM)]
-    )  # fmt: skip
+    knows = altered(ours, id="n1", uuid="uuid-1", last_index=last + 1, applied_index=last + 1, term_runs=[(1, TERM)])
     assert later.last_term_and_index > knows.last_term_and_index
     assert choose([later, knows]) is knows
     lagging = altered(knows, applied_index=last)

@@ -46,8 +46,9 @@ def small_disks(*mount_points: Path, size: str = "1m") -> Iterator[None]:
             where.mkdir(parents=True)
             done = subprocess.run(
                 ["mount", "-t", "tmpfs", "-o", f"size={size}", "raftfs-test", str(where)],
-                capture_output=True, text=True,
-            )  # fmt: skip
+                capture_output=True,
+                text=True,
+            )
             if done.returncode:
                 skip_unsupported(f"full disks; this user may not mount a tmpfs: {done.stderr.strip()}")
             mounted.append(where)

@@ -77,9 +77,14 @@ class Driver:
         return result
 
     def do(
-        self, command: Command, *, key: str | None = None, fingerprint: bytes = FINGERPRINT, at_ms: int | None = None,
+        self,
+        command: Command,
+        *,
+        key: str | None = None,
+        fingerprint: bytes = FINGERPRINT,
+        at_ms: int | None = None,
         token: int = 0,
-    ) -> Result:  # fmt: skip
+    ) -> Result:
         if at_ms is None:
             self.now_ms += 1
             at_ms = self.now_ms

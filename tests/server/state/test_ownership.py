@@ -96,9 +96,12 @@ def test_reader_cannot_release_the_locks_of_another_token(driver: Driver, kind: 
     assert driver.do(SetFileLock("/team/f", claim, 7, kind, 0, 9, inode), token=owner).code is Code.OK
     before = driver.reader.file_locks("/team/f", driver.now_ms)
     attempts: list[Command] = [
-        SetFileLock("/team/f", claim, 7, "none", 0, 9, inode), SetFileLock("/team/f", claim, 7, "read", 0, 9, inode),
-        LeaseRelease(claim.name), LeaseRelease(claim.name, claim.token), LeaseRenew(claim.name, claim.token, 100),
-    ]  # fmt: skip
+        SetFileLock("/team/f", claim, 7, "none", 0, 9, inode),
+        SetFileLock("/team/f", claim, 7, "read", 0, 9, inode),
+        LeaseRelease(claim.name),
+        LeaseRelease(claim.name, claim.token),
+        LeaseRenew(claim.name, claim.token, 100),
+    ]
     if by_inode:
         attempts.append(SetFileLock("/tmp/decoy", claim, 7, "none", 0, 9, inode))
     for command in attempts:
@@ -119,9 +122,11 @@ def test_reader_can_manage_its_own_read_locks(driver: Driver) -> None:
     reader = create_token(driver, "r", "reader:/team", "writer:/tmp")
     claim = acquire_lease(driver, "/tmp/mount", reader)
     for command in (
-        SetFileLock("/team/f", claim, 7, "read", 0, 9), SetFileLock("/team/f", claim, 7, "none", 0, 4),
-        LeaseRenew(claim.name, claim.token, 1000), LeaseRelease(claim.name),
-    ):  # fmt: skip
+        SetFileLock("/team/f", claim, 7, "read", 0, 9),
+        SetFileLock("/team/f", claim, 7, "none", 0, 4),
+        LeaseRenew(claim.name, claim.token, 1000),
+        LeaseRelease(claim.name),
+    ):
         assert driver.do(command, token=reader).code is Code.OK
 
 
@@ -194,9 +199,10 @@ def test_one_token_cannot_exceed_its_fair_share_of_locks(driver: Driver) -> None
     assert codes == [Code.OK, Code.OK, Code.INVALID]
     many = [DelegatedLock(0, True, n, n + 1) for n in range(LIMIT)]
     for command in (
-        SetFileLock("/team/h", claim, 0, "read", 0, 1), Delegate("/team/h", claim, 2),
-        ReturnDelegation("/team/g", claim, 1, many)
-    ):  # fmt: skip
+        SetFileLock("/team/h", claim, 0, "read", 0, 1),
+        Delegate("/team/h", claim, 2),
+        ReturnDelegation("/team/g", claim, 1, many),
+    ):
         assert [driver.do(command, token=by).code for by in (greedy, other)] == [Code.INVALID] * 2
     assert driver.do(ReturnDelegation("/team/g", claim, 1, many[:1]), token=greedy).code is Code.OK
     assert (

@@ -18,10 +18,21 @@ from typing import Any, Final
 
 import msgspec
 
-_FILE_EVENTS: Final = frozenset({
-    "open", "os.chmod", "os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.symlink", "os.truncate",
-    "os.utime", "sqlite3.connect",
-})  # fmt: skip
+_FILE_EVENTS: Final = frozenset(
+    {
+        "open",
+        "os.chmod",
+        "os.link",
+        "os.mkdir",
+        "os.remove",
+        "os.rename",
+        "os.rmdir",
+        "os.symlink",
+        "os.truncate",
+        "os.utime",
+        "sqlite3.connect",
+    }
+)
 _PRELOADED_PACKAGES: Final = ("raftfs.client", "raftfs.copying.backup", "raftfs_cli.commands.files")
 
 

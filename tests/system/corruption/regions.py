@@ -131,8 +131,16 @@ def _term_file_regions(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def _database_regions(path: Path) -> Iterator[tuple[int, str]]:
-    for offset, part in ((0, "magic"), (16, "page size"), (24, "change counter"), (28, "size"), (32, "freelist"),
-                         (40, "schema"), (60, "version"), (68, "application")):  # fmt: skip
+    for offset, part in (
+        (0, "magic"),
+        (16, "page size"),
+        (24, "change counter"),
+        (28, "size"),
+        (32, "freelist"),
+        (40, "schema"),
+        (60, "version"),
+        (68, "application"),
+    ):
         yield offset, f"header: {part}"
     with closing(sqlite3.connect(f"file:{path}?mode=ro&immutable=1", uri=True)) as db:
         roots = {page for (page,) in db.execute("SELECT rootpage FROM sqlite_master WHERE rootpage > 0")}
@@ -141,8 +149,15 @@ def _database_regions(path: Path) -> Iterator[tuple[int, str]]:
         start = (page - 1) * PAGE_BYTES
         kind = _PAGE_TYPES.get(data[start + (100 if page == 1 else 0)], "overflow or free")
         kind += ", root" if page in roots else ""
-        for offset, part in ((0, "page header"), (3, "cell count"), (5, "cell area"), (8, "pointers"), (2048, "middle"),
-                             (4000, "cells"), (4095, "end")):  # fmt: skip
+        for offset, part in (
+            (0, "page header"),
+            (3, "cell count"),
+            (5, "cell area"),
+            (8, "pointers"),
+            (2048, "middle"),
+            (4000, "cells"),
+            (4095, "end"),
+        ):
             yield start + offset, f"{kind}: {part}"
 
 

@@ -18,9 +18,11 @@ def options(endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch) -> dict[str, An
     """The ``storage_options`` for the gateway, on which the bucket s3://frames exists and is empty."""
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")  # pyarrow would query the EC2 metadata service
     options = {
-        "key": endpoint.key, "secret": endpoint.secret, "endpoint_url": endpoint.url,
+        "key": endpoint.key,
+        "secret": endpoint.secret,
+        "endpoint_url": endpoint.url,
         "client_kwargs": {"region_name": "us-east-1"},
-    }  # fmt: skip
+    }
     fs = s3fs.S3FileSystem(**options)
     if fs.exists("frames"):
         fs.rm("frames", recursive=True)
@@ -55,9 +57,12 @@ def test_pyarrow_native_s3_client_round_trips_datasets_and_streams(options: dict
     from pyarrow import dataset, fs
 
     native = fs.S3FileSystem(
-        access_key=endpoint.key, secret_key=endpoint.secret, region="us-east-1", scheme="http",
+        access_key=endpoint.key,
+        secret_key=endpoint.secret,
+        region="us-east-1",
+        scheme="http",
         endpoint_override=endpoint.url.removeprefix("http://"),
-    )  # fmt: skip
+    )
     table = pyarrow.Table.from_pandas(FRAME)
     dataset.write_dataset(table, "frames/arrow", format="parquet", partitioning=["region"], filesystem=native)
     found = dataset.dataset("frames/arrow", format="parquet", partitioning=["region"], filesystem=native)

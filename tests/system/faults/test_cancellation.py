@@ -457,15 +457,26 @@ _REQUESTS_ONLY: Final = """
 """
 _DEVICE: Final = DeviceAuthorization.model_construct(device_code="a", interval_s=0, expires_s=60)
 _ARGUMENTS: Final[dict[str, Any]] = {
-    "changes": {}, "expires_s": 900, "metadata": {}, "mode": None, "moment": "1h", "on": True, "origins": [],
-    "policies": [], "policy": None, "rules": [], "since": 1, "tags": {}, "token": 1,
+    "changes": {},
+    "expires_s": 900,
+    "metadata": {},
+    "mode": None,
+    "moment": "1h",
+    "on": True,
+    "origins": [],
+    "policies": [],
+    "policy": None,
+    "rules": [],
+    "since": 1,
+    "tags": {},
+    "token": 1,
     "Auth.login_with_code": {"code_verifier": 43 * "a", "redirect_uri": "http://127.0.0.1:1/"},
     "Auth.login_with_device": {"device": _DEVICE},
     "Bindings.create": {"claim": "sub", "value": "a", "grants": ["reader:/"]},
     "History.delete": {"revisions": 1},
     "Uploads.abort": {"uploads": [UnfinishedUpload("/a", 0, 0, 0, False, (32 * "a",))]},
     "Cluster.add": {"member": "n1", "peer": "127.0.0.1:1", "url": "http://127.0.0.1:1"},
-}  # fmt: skip
+}
 
 
 def client_operations() -> dict[str, Callable[[AsyncClient], Callable[..., Any]]]:

@@ -44,8 +44,10 @@ def node_with_failing_disk(cluster: LocalCluster, node: str, script: Path) -> It
     config = cluster.dir / node / "raftfs.toml"
     process = subprocess.Popen(
         [sys.executable, str(script), "node", "run", "--config", str(config)],
-        env=raftfs_environment(), stderr=subprocess.PIPE, text=True,
-    )  # fmt: skip
+        env=raftfs_environment(),
+        stderr=subprocess.PIPE,
+        text=True,
+    )
     try:
         yield process
     finally:

@@ -127,8 +127,10 @@ def test_leader_with_a_hanging_or_failing_disk_is_replaced_without_data_loss(dis
         again = _start_again(cluster, leader)
         # The node detects the read-only file system at startup, fails on its next write, or cannot read its data.
         messages = {
-            2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now", exit_codes.CORRUPT_DATA: "cluster fsck"
-        }  # fmt: skip
+            2: "Read-only file system",
+            FSYNC_FAILED_EXIT: "Stopping now",
+            exit_codes.CORRUPT_DATA: "cluster fsck",
+        }
         assert messages.get(again.returncode, "another code") in again.stderr, again
         ballast.unlink()
         _repair_file_system(cluster.data_dir(leader), below / "image")

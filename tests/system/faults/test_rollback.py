@@ -65,8 +65,11 @@ def test_watch_exec_stops_after_a_rollback_until_it_gets_a_new_position(cluster:
         return subprocess.run(
             [*raftfs_command(), "watch", "/d", "--exec", 'echo "$RAFTFS_PATH"', "--count", "1", *more],
             env=raftfs_environment() | cluster.environment | {"XDG_STATE_HOME": str(tmp_path / "state")},
-            capture_output=True, text=True, timeout=60, check=False,
-        )  # fmt: skip
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
 
     with cluster.client() as fs:
         since = str(fs.write("/d/lost", b"").revision - 1)

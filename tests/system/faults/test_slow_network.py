@@ -74,9 +74,14 @@ async def cluster_of_three(
         nodes, stops = {}, {name: await stack.enter_async_context(AsyncExitStack()) for name in NAMES}
         for name in NAMES:
             config = NodeConfig(
-                id=name, cluster_id="c", data_dir=directory / name, members=members, peer_listen=listen[name],
-                reserve_bytes=0, **options,
-            )  # fmt: skip
+                id=name,
+                cluster_id="c",
+                data_dir=directory / name,
+                members=members,
+                peer_listen=listen[name],
+                reserve_bytes=0,
+                **options,
+            )
             nodes[name] = await stops[name].enter_async_context(Node(config))
         frontend = await stack.enter_async_context(
             Frontend(FrontendConfig(listen=free_address(), nodes=[*urls.values()]))
@@ -166,9 +171,12 @@ async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_pat
         cluster.network.limit(20 * MBIT)
         async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.frontend,)))) as server:
             s3 = boto3.client(
-                "s3", endpoint_url=server.url, aws_access_key_id="key", aws_secret_access_key=secret,
+                "s3",
+                endpoint_url=server.url,
+                aws_access_key_id="key",
+                aws_secret_access_key=secret,
                 region_name="us-east-1",
-            )  # fmt: skip
+            )
             with closing(s3):
                 await cluster.run_with_stable_leader(
                     asyncio.to_thread(s3.upload_fileobj, io.BytesIO(data), "bucket", "large")

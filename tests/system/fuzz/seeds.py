@@ -165,10 +165,18 @@ JOURNAL_ENTRIES = {
 VOTE = (7, "n3")
 STORED_CHUNK = b"a chunk that is there"
 RECOVERY = Recovery(
-    time_ms=1_700_000_000_000, id="n1", cluster_id="c", peer="127.0.0.1:7411", url="http://127.0.0.1:7401", uuid="new",
-    old_uuid="old", index=12, term=1_000_003, last_term=3,
+    time_ms=1_700_000_000_000,
+    id="n1",
+    cluster_id="c",
+    peer="127.0.0.1:7411",
+    url="http://127.0.0.1:7401",
+    uuid="new",
+    old_uuid="old",
+    index=12,
+    term=1_000_003,
+    last_term=3,
     former=[SurveyMember("n1", "127.0.0.1:7411", "http://127.0.0.1:7401", "old", voter=True)],
-)  # fmt: skip
+)
 REJOINS = [
     RejoinRecord("terms", 1_700_000_000_000, ["journal/term: both copies are damaged"]),
     RejoinRecord("log", 1_700_000_000_001, ["journal/000000000001.segment: damaged record at offset 32"]),
@@ -353,12 +361,25 @@ STATE_SNAPSHOT = _state_snapshot_bytes()
 def _raft_messages() -> list[m.Message]:
     entries = [m.WireEntry(1, NO_OP), m.WireEntry(2, b"\x10" + encode_batch([b"one", b"two"]))]
     return [
-        m.Append(1, 9, 4, 1, 4, []), m.Append(2, 1, 5, 1, 5, entries), m.Append(1, 3, 1, 1, 2, entries[:1]),
-        m.StateSnapshotRequired(1, 4), m.AppendAck(1, 1, 4, False), m.AppendAck(1, 1, 2, True), m.VoteRequest(2, 9, 1),
-        m.VoteRequest(2, 9, 1, True), m.PreVote(2, 9, 1), m.PreVoteGrant(2), m.TimeoutNow(1), m.VoteGrant(1),
-        m.StaleTerm(3), m.Probe(1, 7), m.ProbeAck(1, 7), m.ReadIndexRequest(1, 7), m.ReadIndexAnswer(1, 7, None),
+        m.Append(1, 9, 4, 1, 4, []),
+        m.Append(2, 1, 5, 1, 5, entries),
+        m.Append(1, 3, 1, 1, 2, entries[:1]),
+        m.StateSnapshotRequired(1, 4),
+        m.AppendAck(1, 1, 4, False),
+        m.AppendAck(1, 1, 2, True),
+        m.VoteRequest(2, 9, 1),
+        m.VoteRequest(2, 9, 1, True),
+        m.PreVote(2, 9, 1),
+        m.PreVoteGrant(2),
+        m.TimeoutNow(1),
+        m.VoteGrant(1),
+        m.StaleTerm(3),
+        m.Probe(1, 7),
+        m.ProbeAck(1, 7),
+        m.ReadIndexRequest(1, 7),
+        m.ReadIndexAnswer(1, 7, None),
         m.ReadIndexAnswer(1, 7, 3),
-    ]  # fmt: skip
+    ]
 
 
 def _term_file_bytes() -> bytes:
@@ -394,9 +415,16 @@ def _bulk_frame(header: list[object], payload: bytes) -> bytes:
 
 
 _ENTRY = {
-    "path": "/f", "name": "f", "type": "file", "size": 1, "revision": 7, "created_ms": 1, "modified_ms": 2,
-    "content_type": None, "metadata": {"a": "b"},
-}  # fmt: skip
+    "path": "/f",
+    "name": "f",
+    "type": "file",
+    "size": 1,
+    "revision": 7,
+    "created_ms": 1,
+    "modified_ms": 2,
+    "content_type": None,
+    "metadata": {"a": "b"},
+}
 _PROBLEM = {
     "type": "about:blank",
     "title": "t",
@@ -406,22 +434,36 @@ _PROBLEM = {
     "outcome": "unknown",
 }
 _CLUSTER = {
-    "cluster_id": "c", "revision": 1, "term": 2, "leader": None, "quorum": False,
-    "members": [{"id": "n1", "url": "http://a", "peer": "a:1", "role": "leader", "reachable": True, "applied_index": 1,
-                 "lag": 0, "missing_chunks": 0}],
-}  # fmt: skip
+    "cluster_id": "c",
+    "revision": 1,
+    "term": 2,
+    "leader": None,
+    "quorum": False,
+    "members": [
+        {
+            "id": "n1",
+            "url": "http://a",
+            "peer": "a:1",
+            "role": "leader",
+            "reachable": True,
+            "applied_index": 1,
+            "lag": 0,
+            "missing_chunks": 0,
+        }
+    ],
+}
 _REQUESTS = [
     "GET /v1/files/a/b?consistency=stale&revision=1 HTTP/1.1\r\nHost: test\r\nRange: bytes=0-3\r\n\r\n",
-    "HEAD /v1/files/a HTTP/1.1\r\nHost: test\r\nIf-None-Match: \"r1\"\r\n\r\n",
+    'HEAD /v1/files/a HTTP/1.1\r\nHost: test\r\nIf-None-Match: "r1"\r\n\r\n',
     "GET /v1/dirs/?limit=2&recursive=true&glob=%2A.py&cursor=abc HTTP/1.1\r\nHost: test\r\n\r\n",
     "PUT /v1/files/n%C3%A4me?parents=true&ack=quorum HTTP/1.1\r\nHost: test\r\nContent-Length: 5\r\n"
-    "Idempotency-Key: k1\r\nRaftfs-Meta-A: b%20c\r\nIf-Match: \"r1\"\r\nRaftfs-Timeout: 2\r\n\r\nhello",
+    'Idempotency-Key: k1\r\nRaftfs-Meta-A: b%20c\r\nIf-Match: "r1"\r\nRaftfs-Timeout: 2\r\n\r\nhello',
     "PUT /v1/files/c HTTP/1.1\r\nHost: test\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
     "PUT /v1/files/d HTTP/1.1\r\nHost: test\r\nContent-Length: 1\r\n"
     "Repr-Digest: sha-256=:LCa0a2j/xo/5m0U8HTBBNBNCLXBkg7+g+YpeiGJm564=:\r\n\r\nx",
     "POST /v1/rename HTTP/1.1\r\nHost: test\r\nContent-Type: application/json\r\nContent-Length: 25\r\n\r\n"
     '{"from": "/a", "to":"/b"}',
-    "PATCH /v1/files/a HTTP/1.1\r\nHost: test\r\nContent-Length: 24\r\n\r\n" '{"metadata": {"a": null}}'[:24],
+    'PATCH /v1/files/a HTTP/1.1\r\nHost: test\r\nContent-Length: 24\r\n\r\n{"metadata": {"a": null}}'[:24],
     "DELETE /v1/dirs/a?recursive=true HTTP/1.1\r\nHost: test\r\nOrigin: http://test\r\n\r\n",
     "GET /v1/cluster HTTP/1.1\r\nHost: test\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n",
     "GET /readyz?verbose HTTP/1.0\r\n\r\n",
@@ -429,16 +471,16 @@ _REQUESTS = [
     "Upload-Metadata: path L2EvYg==,filetype YS9i,flag\r\n\r\n",
     f"PATCH /v1/uploads/{32 * 'a'} HTTP/1.1\r\nHost: test\r\nContent-Type: application/offset+octet-stream\r\n"
     "Upload-Offset: 0\r\nUpload-Checksum: sha1 qvTGHdzF6KLavt4PO0gs2a6pQ00=\r\nContent-Length: 5\r\n\r\nhello",
-]  # fmt: skip
+]
 _RESPONSES = [
-    "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nETag: \"r5\"\r\nRaftfs-Revision: 9\r\n\r\nhello",
-    f"HTTP/1.1 201 Created\r\nETag: \"r7\"\r\nContent-Length: {len(json.dumps(_ENTRY))}\r\n\r\n{json.dumps(_ENTRY)}",
+    'HTTP/1.1 200 OK\r\nContent-Length: 5\r\nETag: "r5"\r\nRaftfs-Revision: 9\r\n\r\nhello',
+    f'HTTP/1.1 201 Created\r\nETag: "r7"\r\nContent-Length: {len(json.dumps(_ENTRY))}\r\n\r\n{json.dumps(_ENTRY)}',
     f"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\nRaftfs-Error: unavailable\r\n"
     f"Raftfs-Outcome: not_applied\r\nRetry-After: 1\r\nContent-Length: {len(json.dumps(_PROBLEM))}\r\n\r\n"
     f"{json.dumps(_PROBLEM)}",
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
     "HTTP/1.1 307 Temporary Redirect\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n",
-]  # fmt: skip
+]
 
 
 def _authorized_requests() -> list[bytes]:

@@ -220,9 +220,19 @@ def bulk_handlers_target(store: type[ChunkStore] = ChunkStore) -> Iterator[Check
         service = runner.run(make_service())
         service.replicas.store.put(hash_chunk(STORED_CHUNK), STORED_CHUNK)
         kinds = [  # the seeds refer to these by index
-            "chunk.get", "chunk.put", "chunk.have", "snapshot.read", "chunk.puts", "chunk.add", "chunk.part",
-            "chunk.end", "chunk.confirm", "chunk.reclaim", "chunk.gets", "chunk.lost",
-        ]  # fmt: skip
+            "chunk.get",
+            "chunk.put",
+            "chunk.have",
+            "snapshot.read",
+            "chunk.puts",
+            "chunk.add",
+            "chunk.part",
+            "chunk.end",
+            "chunk.confirm",
+            "chunk.reclaim",
+            "chunk.gets",
+            "chunk.lost",
+        ]
 
         async def run(data: bytes) -> None:
             if not data:
@@ -378,9 +388,13 @@ def request_heads_target(
         if head is None or not head.is_simple or head.body_end is None or len(data) < head.body_end:
             return
         parser = HttpRequestParser(
-            BaseProtocol(loop), loop, 2**16, max_line_size=HEADER_LINE_BYTES_MAX, max_field_size=HEADER_LINE_BYTES_MAX,
+            BaseProtocol(loop),
+            loop,
+            2**16,
+            max_line_size=HEADER_LINE_BYTES_MAX,
+            max_field_size=HEADER_LINE_BYTES_MAX,
             max_headers=HEADERS_MAX,
-        )  # fmt: skip
+        )
         try:
             [(message, payload)], upgraded, rest = parser.feed_data(data[: head.body_end])
         except (HttpProcessingError, ValueError) as error:

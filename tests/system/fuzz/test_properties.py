@@ -60,9 +60,12 @@ def search_for_failure(name: str, target: Any, examples: int) -> None:
     with target() as check:
 
         @settings(
-            max_examples=examples, deadline=None, database=None, print_blob=True,
+            max_examples=examples,
+            deadline=None,
+            database=None,
+            print_blob=True,
             suppress_health_check=list(HealthCheck),
-        )  # fmt: skip
+        )
         @given(input_strategy(name))
         def check_input(data: bytes) -> None:
             check(data)

@@ -34,7 +34,9 @@ _AFTER_RENAME = {"wrong content", "unexpected error"}
 BUGS = {
     "put after a rename": Bug(
         "--only Write:library Rename:library PutChanged:command --sizes 33554432 --faults --shrink-seconds 900",
-        {"wrong content"}, "PutChanged", 6,
+        {"wrong content"},
+        "PutChanged",
+        6,
         seed=28,  # reaches the bug in five steps; a long sequence of large files takes minutes to shrink
     ),
     "edit after a rename": Bug(f"--only Write:library Rename:mount1 Edit {_SMALL}", _AFTER_RENAME, "Edit", 5),
@@ -45,7 +47,9 @@ BUGS = {
     "null version in an outage": Bug(
         "--only Write:s3 EnableVersioning DeleteNullVersion --sizes 100 "
         "--faults outage --fault-rate 1 --faulted DeleteNullVersion",
-        {"wrong files", "wrong versions"}, "DeleteNullVersion", 8,
+        {"wrong files", "wrong versions"},
+        "DeleteNullVersion",
+        8,
     ),
     "huge range": Bug(f"--only Write:library ReadRange:s3 {_SMALL}", {"wrong range"}, "ReadRange", 2),
     "If-Range": Bug(f"--only ResumeDuringWrites:s3 {_SMALL}", {"spliced download"}, "ResumeDuringWrites", 2),
@@ -55,13 +59,17 @@ BUGS = {
     ),
     "order of versions": Bug(
         f"--only Write:s3 Remove:s3 EnableVersioning ListVersions {_SMALL}",
-        {"wrong order of versions"}, "ListVersions", 6,
+        {"wrong order of versions"},
+        "ListVersions",
+        6,
     ),
     "restore with a pruned file": Bug(
         f"--only Write:library Remove:library RestoreAfterPruning {_SMALL}",
-        {"unexpected error"}, "RestoreAfterPruning", 6,
+        {"unexpected error"},
+        "RestoreAfterPruning",
+        6,
     ),
-}  # fmt: skip
+}
 
 
 @pytest.fixture(scope="module")

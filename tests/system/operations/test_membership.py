@@ -141,8 +141,10 @@ def test_invalid_membership_changes_are_rejected() -> None:
         words = ["cluster", "add", "n4", "--peer", "127.0.0.1:1", "--url", "http://127.0.0.1:2", "--timeout", "2"]
         done = subprocess.run(
             [sys.executable, "-m", "raftfs_cli", "--endpoint", cluster.url, *words],
-            capture_output=True, text=True, check=False,
-        )  # fmt: skip
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         assert done.returncode == exit_codes.UNAVAILABLE
         assert "timed out after 2 s (--timeout); still pending: n4: waiting for its node at 127.0.0.1:1" in done.stderr
 

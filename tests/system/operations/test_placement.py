@@ -54,9 +54,13 @@ def recover(cluster: LocalCluster, node: str, *words: str) -> str:
     """Run ``raftfs recover`` for a stopped node, and return its output."""
     config = cluster.data_dir(node).parent / "raftfs.toml"
     done = subprocess.run(
-        [*raftfs_command(), "recover", "--config", str(config), *words], env=raftfs_environment(), capture_output=True,
-        text=True, timeout=120, check=False,
-    )  # fmt: skip
+        [*raftfs_command(), "recover", "--config", str(config), *words],
+        env=raftfs_environment(),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert done.returncode == 0, f"{done.stdout}{done.stderr}"
     return done.stdout
 

@@ -20,8 +20,11 @@ LARGE = b"".join(b"%08d" % number for number in range(1_400_000))  # several par
 FILES = {"a": b"a", "empty": b"", "odd näme/b c+d&e%20.txt": b"odd", "x/large": LARGE}
 MODE, MTIME = 0o640, 1_600_000_000
 _OFFLINE_ENVIRONMENT = {
-    "AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": "us-east-1", "MC_UPDATE": "off", "LC_ALL": "C.UTF-8",
-}  # fmt: skip
+    "AWS_EC2_METADATA_DISABLED": "true",
+    "AWS_DEFAULT_REGION": "us-east-1",
+    "MC_UPDATE": "off",
+    "LC_ALL": "C.UTF-8",
+}
 
 
 class Shell:
@@ -31,10 +34,14 @@ class Shell:
         path = os.pathsep.join((str(Path(sys.executable).parent), str(CLIENTS_DIR / "mc" / "bin"), os.environ["PATH"]))
         self.directory, self.bucket = directory, bucket
         self.environment = {
-            **_OFFLINE_ENVIRONMENT, **cluster.s3_environment, "HOME": str(directory), "PATH": path, "BUCKET": bucket,
+            **_OFFLINE_ENVIRONMENT,
+            **cluster.s3_environment,
+            "HOME": str(directory),
+            "PATH": path,
+            "BUCKET": bucket,
             "JOBS": str(Path(__file__).with_name("jobs")),
             "NODE_PATH": str(CLIENTS_DIR / "javascript" / "node_modules"),
-        }  # fmt: skip
+        }
 
     def __call__(self, command: str) -> str:
         program = command.split()[0]
@@ -43,9 +50,15 @@ class Shell:
         if shutil.which(program, path=self.environment["PATH"]) is None:
             skip_unsupported(f"{program} is not installed: see scripts/packages.sh and scripts/clients.sh")
         done = subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", command], cwd=self.directory, env=self.environment, capture_output=True,
-            stdin=subprocess.DEVNULL, text=True, timeout=300, check=False,
-        )  # fmt: skip
+            ["bash", "-euo", "pipefail", "-c", command],
+            cwd=self.directory,
+            env=self.environment,
+            capture_output=True,
+            stdin=subprocess.DEVNULL,
+            text=True,
+            timeout=300,
+            check=False,
+        )
         assert done.returncode == 0, done.stderr + done.stdout
         return done.stdout
 

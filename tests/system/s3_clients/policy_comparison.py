@@ -22,9 +22,13 @@ Case = tuple[str, str]
 """A directory or bucket, and the name of a request."""
 
 MISSING_FROM_MINIO = (
-    "BucketOwnershipControls", "PublicAccessBlock", "PutBucketAccelerateConfiguration", "PutBucketLogging",
-    "PutBucketRequestPayment", "DELETE ?website",
-)  # fmt: skip
+    "BucketOwnershipControls",
+    "PublicAccessBlock",
+    "PutBucketAccelerateConfiguration",
+    "PutBucketLogging",
+    "PutBucketRequestPayment",
+    "DELETE ?website",
+)
 """MinIO rejects or ignores these without checking permissions, or takes them for another operation."""
 
 

@@ -42,10 +42,20 @@ def seaweedfs(directory: Path, port: int) -> list[str | Path]:
     ports = [f"-{name}={number}" for name, number in zip(names, free_ports(len(names)), strict=True)]
     return [
         CLIENTS_DIR / "seaweedfs/bin/weed",
-        "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
-        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={directory / 's3.json'}",
-        "-master.telemetry=false", "-master.volumeSizeLimitMB=100", "-volume.max=100", *ports,
-    ]  # fmt: skip
+        "server",
+        f"-dir={directory}",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        "-s3",
+        "-s3.ip.bind=127.0.0.1",
+        f"-s3.port={port}",
+        "-s3.port.iceberg=0",
+        f"-s3.config={directory / 's3.json'}",
+        "-master.telemetry=false",
+        "-master.volumeSizeLimitMB=100",
+        "-volume.max=100",
+        *ports,
+    ]
 
 
 def garage(directory: Path, port: int) -> list[str | Path]:
@@ -89,9 +99,19 @@ def _set_up_garage(directory: Path) -> dict[str, str]:
 def raftfs(directory: Path, port: int) -> list[str | Path]:
     http, peer = free_ports(2)
     return [
-        sys.executable, "-m", "raftfs_cli", "serve", "--dir", directory / "data", "--s3-listen", f"127.0.0.1:{port}",
-        "--listen", f"127.0.0.1:{http}", "--peer-port", str(peer),
-    ]  # fmt: skip
+        sys.executable,
+        "-m",
+        "raftfs_cli",
+        "serve",
+        "--dir",
+        directory / "data",
+        "--s3-listen",
+        f"127.0.0.1:{port}",
+        "--listen",
+        f"127.0.0.1:{http}",
+        "--peer-port",
+        str(peer),
+    ]
 
 
 @contextmanager
@@ -104,14 +124,23 @@ def running(
     if not os.path.exists(command[0]):
         skip_unsupported(f"{command[0]} is not installed: see scripts/clients.sh")
     environment = {
-        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": secret,
-        "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
-        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": secret, **variables,
-    }  # fmt: skip
+        "HOME": str(directory),
+        "PATH": os.environ["PATH"],
+        "MINIO_ROOT_USER": KEY,
+        "MINIO_ROOT_PASSWORD": secret,
+        "MINIO_UPDATE": "off",
+        "MINIO_BROWSER": "off",
+        "MINIO_CALLHOME_ENABLE": "off",
+        "RAFTFS_S3_KEY": KEY,
+        "RAFTFS_S3_SECRET": secret,
+        **variables,
+    }
     options = {
-        "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
+        "endpoint_url": f"http://127.0.0.1:{port}",
+        "region_name": "us-east-1",
+        "aws_access_key_id": KEY,
         "aws_secret_access_key": secret,
-    }  # fmt: skip
+    }
 
     def is_serving() -> bool:
         assert process.poll() is None, (directory / "log").read_text()

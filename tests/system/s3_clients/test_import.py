@@ -61,9 +61,11 @@ def migration(minio: Minio, cluster: LocalCluster, gateway: Any, request: pytest
 def mc(run: Shell, minio: Minio, migration: Migration) -> Shell:
     """Return a shell in which mc's alias ``r`` is MinIO."""
     run.environment |= {
-        "AWS_ENDPOINT_URL": minio.url, "AWS_ACCESS_KEY_ID": servers.KEY, "AWS_SECRET_ACCESS_KEY": servers.SECRET,
+        "AWS_ENDPOINT_URL": minio.url,
+        "AWS_ACCESS_KEY_ID": servers.KEY,
+        "AWS_SECRET_ACCESS_KEY": servers.SECRET,
         "BUCKET": migration.bucket,
-    }  # fmt: skip
+    }
     use_mc(run)
     return run
 
@@ -98,9 +100,15 @@ def test_attributes_are_kept(migration: Migration) -> None:
     migration.run()
     migration.assert_complete()
     fields = (
-        "ContentEncoding", "ContentLanguage", "ContentType", "ExpiresString", "Metadata", "TagCount", "ChecksumCRC32",
+        "ContentEncoding",
+        "ContentLanguage",
+        "ContentType",
+        "ExpiresString",
+        "Metadata",
+        "TagCount",
+        "ChecksumCRC32",
         "ChecksumSHA256",
-    )  # fmt: skip
+    )
 
     def observe(s3: Any, version: dict[str, str]) -> list[Any]:
         found = s3.get_object(**version, ChecksumMode="ENABLED")

@@ -160,9 +160,29 @@ def test_versions_of_seaweedfs_are_listed_completely(seaweedfs: Store) -> None:
     s3.create_bucket(Bucket="split")
     unversioned = ["b", "folder/", "n"]
     versioned = [
-        "a/1", "a/2 +%ä/x", "a/2 +%ä/y", "a/3", "a-0/x", "a-0-1", "a-1", "a-2", "a0", "b", "b", "b", "b-1", "b-1-1",
-        "b-2", "b.txt", "folder/1", "folder/2", "folder/3", "gone/file", "n-1", "n-2",
-    ]  # fmt: skip
+        "a/1",
+        "a/2 +%ä/x",
+        "a/2 +%ä/y",
+        "a/3",
+        "a-0/x",
+        "a-0-1",
+        "a-1",
+        "a-2",
+        "a0",
+        "b",
+        "b",
+        "b",
+        "b-1",
+        "b-1-1",
+        "b-2",
+        "b.txt",
+        "folder/1",
+        "folder/2",
+        "folder/3",
+        "gone/file",
+        "n-1",
+        "n-2",
+    ]
     deleted = ["b", "gone/file"]
     for key in unversioned:
         s3.put_object(Bucket="split", Key=key, Body=b"")

@@ -26,10 +26,11 @@ def test_mc_ilm(run: Shell, fs: Client) -> None:
     run("mc ilm rule add r/$BUCKET --noncurrent-expire-days 30 --noncurrent-expire-newer 3 --expire-delete-marker")
     run("mc ilm rule edit r/$BUCKET --id old --expire-days 2")
     expected = [
-        {"prefix": "tmp/", "expire_s": 5400}, {"prefix": "a", "expire_s": 2 * DAY_S},
+        {"prefix": "tmp/", "expire_s": 5400},
+        {"prefix": "a", "expire_s": 2 * DAY_S},
         {"prefix": "logs/", "tags": {"a": "b", "c": "d"}, "larger_than": 1024, "expire_s": 7 * DAY_S},
         {"noncurrent_s": 30 * DAY_S, "noncurrent_keep": 3, "expire_delete_markers": True},
-    ]  # fmt: skip
+    ]
     assert stored_rules(run, fs) == expected
     assert "tmp (exactly: expire 90m)" in run("mc ilm rule ls r/$BUCKET")
     assert "(lifecycle-rule-id: old)" in run("mc cp --quiet source/a r/$BUCKET/a && mc stat r/$BUCKET/a")

@@ -43,11 +43,14 @@ def run_javascript(run: Shell, job: str) -> str:
 def use_rclone(run: Shell) -> None:
     """Define rclone's remote ``r`` for the gateway."""
     run.environment |= {
-        "RCLONE_CONFIG_R_TYPE": "s3", "RCLONE_CONFIG_R_PROVIDER": "Other", "RCLONE_S3_UPLOAD_CUTOFF": "5M",
-        "RCLONE_CONFIG_R_ENDPOINT": run.environment["AWS_ENDPOINT_URL"], "RCLONE_CONFIG_R_REGION": "us-east-1",
+        "RCLONE_CONFIG_R_TYPE": "s3",
+        "RCLONE_CONFIG_R_PROVIDER": "Other",
+        "RCLONE_S3_UPLOAD_CUTOFF": "5M",
+        "RCLONE_CONFIG_R_ENDPOINT": run.environment["AWS_ENDPOINT_URL"],
+        "RCLONE_CONFIG_R_REGION": "us-east-1",
         "RCLONE_CONFIG_R_ACCESS_KEY_ID": run.environment["AWS_ACCESS_KEY_ID"],
         "RCLONE_CONFIG_R_SECRET_ACCESS_KEY": run.environment["AWS_SECRET_ACCESS_KEY"],
-    }  # fmt: skip
+    }
 
 
 @client("AWS CLI (boto3)", "Python")

@@ -59,8 +59,10 @@ def set_up_and_try_everything(run: Shell, server: Callable[..., list[str | Path]
     with servers.running(server, directory) as options:
         url = options["endpoint_url"]
         run.environment |= {
-            "AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": servers.KEY, "AWS_SECRET_ACCESS_KEY": servers.SECRET
-        }  # fmt: skip
+            "AWS_ENDPOINT_URL": url,
+            "AWS_ACCESS_KEY_ID": servers.KEY,
+            "AWS_SECRET_ACCESS_KEY": servers.SECRET,
+        }
         run('bash -e "$JOBS/users.sh"')
         root = Key(url, servers.KEY, servers.SECRET)
         keys = {"root": root} | {name: Key(url, name, f"{name}-secret") for name in (*USERS, "worker")}

@@ -63,8 +63,10 @@ def set_up_and_observe(run: Shell, server, directory: Path) -> dict:
     with servers.running(server, directory) as options:
         url, s3 = options["endpoint_url"], boto3.client("s3", **options)
         run.environment |= {
-            "AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": servers.KEY, "AWS_SECRET_ACCESS_KEY": servers.SECRET
-        }  # fmt: skip
+            "AWS_ENDPOINT_URL": url,
+            "AWS_ACCESS_KEY_ID": servers.KEY,
+            "AWS_SECRET_ACCESS_KEY": servers.SECRET,
+        }
         for _ in range(2):  # such scripts run at each start of the application
             run('bash -e "$JOBS/setup.sh"')
         seen = {"buckets": [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]]}
@@ -72,9 +74,18 @@ def set_up_and_observe(run: Shell, server, directory: Path) -> dict:
         for path in ("assets/a", "logs/app/a", "logs/index", "records/x/large", "drafts/a", "drafts/empty"):
             seen[path] = observe_object(s3, *path.split("/", 1))
         for path in (
-            "", "assets", "assets/a", "assets/missing", f"assets/{quote('odd näme/b c+d&e%20.txt')}", "logs/index",
-            "media", "media/public/a", "media/private/a", "media?prefix=private/", "media?prefix=public",
-        ):  # fmt: skip
+            "",
+            "assets",
+            "assets/a",
+            "assets/missing",
+            f"assets/{quote('odd näme/b c+d&e%20.txt')}",
+            "logs/index",
+            "media",
+            "media/public/a",
+            "media/private/a",
+            "media?prefix=private/",
+            "media?prefix=public",
+        ):
             seen[f"anonymous GET /{path}"] = urllib3.request("GET", f"{url}/{path}").status
         for method in ("PUT", "DELETE"):
             seen[f"anonymous {method}"] = urllib3.request(method, f"{url}/assets/a").status

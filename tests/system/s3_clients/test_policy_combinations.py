@@ -37,9 +37,17 @@ RESOURCES = [
 INEXACT_RESOURCES = ["*/in/*", "app/in/file", "app/*/file", "app?/*", "app/${jwt:sub}/*"]
 PREFIXES = ["in/*", "in/*", "in/", "in", "in*", "", "*", "${aws:username}/*"]
 EVERYDAY = (
-    "GetObject", "HeadObject", "PutObject", "CopyObject", "CompleteMultipartUpload", "DeleteObject", "DeleteObjects",
-    "ListObjectsV2", "CreateBucket", "GetBucketVersioning",
-)  # fmt: skip
+    "GetObject",
+    "HeadObject",
+    "PutObject",
+    "CopyObject",
+    "CompleteMultipartUpload",
+    "DeleteObject",
+    "DeleteObjects",
+    "ListObjectsV2",
+    "CreateBucket",
+    "GetBucketVersioning",
+)
 """raftfs decides these exactly as MinIO does, unless it has warned."""
 REQUESTS_PER_ROUND = 60
 

@@ -108,7 +108,7 @@ SCRIPTS = {  # each creates a key with the secret KEY-secret
         "mc admin policy attach store readwrite --group team",
     ),
     "public bucket": ("", "mc anonymous set public store/app2"),
-}  # fmt: skip
+}
 NOT_WORKING = {"group", "public bucket"}
 """raftfs has no groups, and anonymous writes need a setting."""
 

@@ -92,8 +92,11 @@ async def test_unusual_names_log_rotation_and_type_changes_are_replicated(source
 async def test_files_that_the_server_rejects_do_not_block_other_files(source, target, server):
     difficult = {
         "/tagged": {f"field{number:02}": "v" * 85 for number in range(20)},
-        "/line\nbreak\x01": {}, "/blank/ /name": {}, "/dots/.. /x": {}, "/" + "é" * 127: {},
-    }  # fmt: skip
+        "/line\nbreak\x01": {},
+        "/blank/ /name": {},
+        "/dots/.. /x": {},
+        "/" + "é" * 127: {},
+    }
     difficult["/back\\slash"] = {}
     await source.write("/back/slash", b"other", parents=True)
     await source.write("/parts", b"x", metadata={"s3:partsums": "A" * 2040})

@@ -77,9 +77,15 @@ class CanaryCluster:
     values: dict[str, Any] = field(default_factory=dict)  # for the placeholders of the route table
 
     async def send(
-        self, method: str, target: str, body: bytes | dict[str, Any] | None = None, *, token: str | None = ROOT,
-        headers: Mapping[str, str] | None = None, url: str | None = None,
-    ) -> HttpResponse:  # fmt: skip
+        self,
+        method: str,
+        target: str,
+        body: bytes | dict[str, Any] | None = None,
+        *,
+        token: str | None = ROOT,
+        headers: Mapping[str, str] | None = None,
+        url: str | None = None,
+    ) -> HttpResponse:
         sent = dict(headers or {}) | ({} if token is None else {"Authorization": f"Bearer {token}"})
         if isinstance(body, dict):
             body, sent["Content-Type"] = json.dumps(body).encode(), "application/json"

@@ -41,9 +41,15 @@ from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.system.security.token_requests import AUTH, ROOT
 
 GRANTS = {
-    "none": [], "reader of a part": ["reader:/a/b"], "writer of a part": ["writer:/a/b"], "reader": ["reader:/"],
-    "writer": ["writer:/"], "administrator": ["admin:/"], "expired": ["admin:/"], "revoked": ["admin:/"],
-}  # fmt: skip
+    "none": [],
+    "reader of a part": ["reader:/a/b"],
+    "writer of a part": ["writer:/a/b"],
+    "reader": ["reader:/"],
+    "writer": ["writer:/"],
+    "administrator": ["admin:/"],
+    "expired": ["admin:/"],
+    "revoked": ["admin:/"],
+}
 FILES = ("/a/b/f", "/a/c/f", "/d/f")
 
 INTERFACES = ("node", "frontend", "dashboard", "s3", "webdav", "command")
@@ -148,9 +154,13 @@ class S3:
     def __init__(self, url: str, key: Key) -> None:
         config = Config(retries={"max_attempts": 0}, s3={"addressing_style": "path"})
         self._client: Any = boto3.client(
-            "s3", endpoint_url=url, region_name="us-east-1", aws_access_key_id=key.name,
-            aws_secret_access_key=key.secret, config=config,
-        )  # fmt: skip
+            "s3",
+            endpoint_url=url,
+            region_name="us-east-1",
+            aws_access_key_id=key.name,
+            aws_secret_access_key=key.secret,
+            config=config,
+        )
 
     def _call(self, call: Callable[[], Any]) -> Any:
         try:
@@ -271,10 +281,14 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     http_port, peer, front = free_ports(3)
     member = MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http_port}")
     config = NodeConfig(
-        id="n1", cluster_id="ways", data_dir=tmp_path_factory.mktemp("node") / "n1", members=[member], auth=AUTH,
+        id="n1",
+        cluster_id="ways",
+        data_dir=tmp_path_factory.mktemp("node") / "n1",
+        members=[member],
+        auth=AUTH,
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
         reserve_bytes=SMALL_RESERVE_BYTES,
-    )  # fmt: skip
+    )
     with ExitStack() as stack:
         thread = EventLoopThread()
         stack.callback(thread.stop)

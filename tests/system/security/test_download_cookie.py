@@ -24,9 +24,14 @@ async def test_download_cookie_authorizes_only_file_and_archive_reads(tmp_path: 
             assert (await send(url, "GET", "/v1/archive/?names=theirs", Cookie=cookie)).status == 403
             assert (await send(url, "GET", "/v1/files/mine/f", Cookie="raftfs_download=x")).status == 401
             for method, target in (
-                ("PUT", "/v1/files/mine/f"), ("PATCH", "/v1/files/mine/f"), ("DELETE", "/v1/files/mine/f"),
-                ("GET", "/v1/dirs/"), ("GET", "/v1/history/mine/f"), ("GET", "/v1/cluster"), ("GET", "/v1/tokens"),
-            ):  # fmt: skip
+                ("PUT", "/v1/files/mine/f"),
+                ("PATCH", "/v1/files/mine/f"),
+                ("DELETE", "/v1/files/mine/f"),
+                ("GET", "/v1/dirs/"),
+                ("GET", "/v1/history/mine/f"),
+                ("GET", "/v1/cluster"),
+                ("GET", "/v1/tokens"),
+            ):
                 assert (
                     await send(url, method, target, body=b"" if method != "GET" else None, Cookie=root)
                 ).status == 401

@@ -41,18 +41,30 @@ async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncC
     cursors = [
         f"/v1/dirs/site?{text}cursor={encode_listing_cursor(query, old, ['a'])}"
         for text, query in (
-            ("", ListingQuery("/site", False, None)), ("recursive&", ListingQuery("/site", True, None)),
+            ("", ListingQuery("/site", False, None)),
+            ("recursive&", ListingQuery("/site", True, None)),
             ("glob=*&", ListingQuery("/site", False, "*")),
         )
-    ]  # fmt: skip
+    ]
     for target in cursors:
         assert b"z-secret" in (await send(url, "GET", target, ROOT)).body, "the cursor is valid"
     routes = (
-        "/v1/files/site/a?", "/v1/files/site/z-secret?", "/v1/dirs/site?", "/v1/dirs/site?order=keys&",
-        "/v1/dirs/site?glob=z*&", "/v1/archive/site?", "/v1/archive/site?names=z-secret&", "/v1/thumbnails/site/a?",
-        "/v1/export?path=/site&", "/v1/export/written?path=/site&", "/v1/history/site?", "/v1/watch?prefix=/site&",
-        f"{link}?", f"{link}/a?", f"{link}?download&",
-    )  # fmt: skip
+        "/v1/files/site/a?",
+        "/v1/files/site/z-secret?",
+        "/v1/dirs/site?",
+        "/v1/dirs/site?order=keys&",
+        "/v1/dirs/site?glob=z*&",
+        "/v1/archive/site?",
+        "/v1/archive/site?names=z-secret&",
+        "/v1/thumbnails/site/a?",
+        "/v1/export?path=/site&",
+        "/v1/export/written?path=/site&",
+        "/v1/history/site?",
+        "/v1/watch?prefix=/site&",
+        f"{link}?",
+        f"{link}/a?",
+        f"{link}?download&",
+    )
     pasts = (f"revision={old}", "snapshot=old", "time_ms=1", "since=0", "removed", "consistency=stale")
     targets = [*cursors, *(f"{one}&revision={old}" for one in cursors), *(a + b for a in routes for b in pasts)]
     outsider = await new_token(url, "stranger", "reader:/other")

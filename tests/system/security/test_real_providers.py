@@ -21,9 +21,14 @@ FLOW = {"code_verifier": "v" * 43, "redirect_uri": "http://127.0.0.1:9/callback"
 def authorize(client: Client, name: str, provider: IdentityProvider, user: str) -> str:
     challenge = base64.urlsafe_b64encode(hashlib.sha256(FLOW["code_verifier"].encode()).digest()).rstrip(b"=")
     query = {
-        "response_type": "code", "client_id": CLIENT_ID, "scope": " ".join(SCOPES), "nonce": FLOW["nonce"],
-        "redirect_uri": FLOW["redirect_uri"], "code_challenge": challenge, "code_challenge_method": "S256",
-    }  # fmt: skip
+        "response_type": "code",
+        "client_id": CLIENT_ID,
+        "scope": " ".join(SCOPES),
+        "nonce": FLOW["nonce"],
+        "redirect_uri": FLOW["redirect_uri"],
+        "code_challenge": challenge,
+        "code_challenge_method": "S256",
+    }
     redirect = provider.log_in(f"{client.auth.provider(name).authorization_endpoint}?{urlencode(query)}", user)
     return parse_qs(urlsplit(redirect).query)["code"][0]
 

@@ -126,9 +126,19 @@ async def test_link_gives_no_access_outside_the_shared_path(cluster: InProcessCl
     target = await share(url, "/top/site")
     secret = target.removeprefix("/s/")
     for suffix in (
-        "/../site2/f", "/%2e%2e/site2/f", "%2F..%2Fsite2%2Ff", "//top/site2/f", "/a/../../site2/f", "2/f", "/no",
-        "/g.bin/x", "/a%00", "/.", "/..", "/%ff",
-    ):  # fmt: skip
+        "/../site2/f",
+        "/%2e%2e/site2/f",
+        "%2F..%2Fsite2%2Ff",
+        "//top/site2/f",
+        "/a/../../site2/f",
+        "2/f",
+        "/no",
+        "/g.bin/x",
+        "/a%00",
+        "/.",
+        "/..",
+        "/%ff",
+    ):
         response = await send_raw(url, f"GET {target}{suffix} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         assert response is not None
         assert response.status in (400, 404), suffix

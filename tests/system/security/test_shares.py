@@ -40,18 +40,27 @@ async def test_writer_can_create_list_and_revoke_shares_in_its_scope(cluster: In
     entry = created.json
     assert entry.pop("expires_ms") - entry.pop("created_ms") == 7 * 24 * 3600 * 1000
     assert entry == {
-        "name": body["sha256"][:12], "path": "/site/a", "type": "link", "maker": "w", "password": False,
-        "listing": True, "policy": False, "ancestors": ["root:root", "w"],
-    }  # fmt: skip
+        "name": body["sha256"][:12],
+        "path": "/site/a",
+        "type": "link",
+        "maker": "w",
+        "password": False,
+        "listing": True,
+        "policy": False,
+        "ancestors": ["root:root", "w"],
+    }
     assert (await send(url, "POST", "/v1/shares", writer, body)).status == 200
     _, other = new_link("/theirs/f", password="open")
     assert (await send(url, "POST", "/v1/shares", ROOT, other)).json["password"]
     for token, paths in ((writer, ["/site/a"]), (reader, []), (ROOT, ["/site/a", "/theirs/f"])):
         assert [one["path"] for one in (await send(url, "GET", "/v1/shares", token)).json["shares"]] == paths
     for token, name, status in (
-        (reader, entry["name"], 403), (writer, other["sha256"][:12], 403), (writer, "no", 403), (ROOT, "no", 404),
+        (reader, entry["name"], 403),
+        (writer, other["sha256"][:12], 403),
+        (writer, "no", 403),
+        (ROOT, "no", 404),
         (writer, entry["name"], 204),
-    ):  # fmt: skip
+    ):
         assert (await send(url, "DELETE", f"/v1/shares/{name}", token)).status == status
 
 
@@ -100,15 +109,28 @@ async def test_anyone_can_read_only_the_current_state_of_a_public_path(cluster: 
     assert (await send(follower, "GET", "/v1/archive/site")).body.startswith(b"PK")
     unauthorized = 401
     for method, target in (
-        ("GET", "/v1/files/site2/f"), ("GET", "/v1/files/theirs/f"), ("GET", "/v1/files/site/../theirs/f"),
-        ("GET", "/v1/dirs/"), ("GET", "/v1/history/site/g"), ("GET", "/v1/export"),
-        ("GET", "/v1/export?path=/site"), ("GET", "/v1/cluster"),
-        ("GET", "/v1/archive/site2"), ("GET", "/v1/watch?prefix=/site"), ("PUT", "/v1/files/site/g"),
-        ("DELETE", "/v1/files/site/g"), ("GET", "/v1/quotas/site"), ("GET", "/v1/shares"),
-    ):  # fmt: skip
+        ("GET", "/v1/files/site2/f"),
+        ("GET", "/v1/files/theirs/f"),
+        ("GET", "/v1/files/site/../theirs/f"),
+        ("GET", "/v1/dirs/"),
+        ("GET", "/v1/history/site/g"),
+        ("GET", "/v1/export"),
+        ("GET", "/v1/export?path=/site"),
+        ("GET", "/v1/cluster"),
+        ("GET", "/v1/archive/site2"),
+        ("GET", "/v1/watch?prefix=/site"),
+        ("PUT", "/v1/files/site/g"),
+        ("DELETE", "/v1/files/site/g"),
+        ("GET", "/v1/quotas/site"),
+        ("GET", "/v1/shares"),
+    ):
         assert (await send(follower, method, target)).status == unauthorized, target
-    for past in (f"/v1/files/site/g?revision={old}", f"/v1/dirs/site?revision={old}", "/v1/dirs/site?time_ms=1",
-                 f"/v1/archive/site?revision={old}"):  # fmt: skip
+    for past in (
+        f"/v1/files/site/g?revision={old}",
+        f"/v1/dirs/site?revision={old}",
+        "/v1/dirs/site?time_ms=1",
+        f"/v1/archive/site?revision={old}",
+    ):
         assert (await send(follower, "GET", past)).code == "forbidden"
         assert (await send(follower, "GET", past.replace("revision", "re%76ision"))).code == "forbidden"
 
@@ -148,8 +170,10 @@ async def test_client_creates_and_revokes_share_links(cluster: InProcessCluster)
         open_to_all = await fs.shares.create("/site", public=True)
         assert (await send("", "GET", f"{open_to_all}/g")).body == b"/site/g"
         assert {(one.path, one.type, one.password) for one in await fs.shares.list()} == {
-            ("/site", "public", False), ("/site/g", "link", False), ("/site/g", "link", True),
-        }  # fmt: skip
+            ("/site", "public", False),
+            ("/site/g", "link", False),
+            ("/site/g", "link", True),
+        }
         await fs.shares.delete(second)
         await fs.shares.delete("/site")
         (left,) = await fs.shares.list()

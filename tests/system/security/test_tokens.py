@@ -255,8 +255,12 @@ async def test_token_rate_limit_is_enforced(cluster: InProcessCluster) -> None:
 async def test_root_reader_may_manage_only_short_lived_backup_snapshots(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
     token = await new_token(url, "backup", "reader:/")
-    for name, expires_s, status in (("backup-1", 900, 201), ("backup-2", 9_000, 403), ("backup-3", None, 403),
-                                    ("mine", 900, 403)):  # fmt: skip
+    for name, expires_s, status in (
+        ("backup-1", 900, 201),
+        ("backup-2", 9_000, 403),
+        ("backup-3", None, 403),
+        ("mine", 900, 403),
+    ):
         response = await send(url, "POST", "/v1/snapshots", token, {"name": name, "expires_s": expires_s})
         assert (name, response.status) == (name, status)
     assert (await send(url, "POST", "/v1/snapshots", ROOT, {"name": "theirs"})).status == 201

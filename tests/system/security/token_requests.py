@@ -37,9 +37,13 @@ class HttpResponse:
 
 
 async def send(
-    url: str, method: str, target: str, token: str | None = None, body: bytes | dict[str, Any] | None = None,
+    url: str,
+    method: str,
+    target: str,
+    token: str | None = None,
+    body: bytes | dict[str, Any] | None = None,
     **headers: str,
-) -> HttpResponse:  # fmt: skip
+) -> HttpResponse:
     """Send one request. A dict body is sent as JSON."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     if token is not None:

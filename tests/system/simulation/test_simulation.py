@@ -67,11 +67,14 @@ def test_same_seed_produces_the_same_run_in_any_process() -> None:
     code = f"from raftfs.testing import Simulation; print(Simulation({LEADERSHIP_TRANSFER_SEED}).run())"
     runs = [
         subprocess.run(
-            [sys.executable, "-c", code], env={"PYTHONHASHSEED": hash_seed, "PYTHONPATH": ":".join(sys.path)},
-            capture_output=True, text=True, check=True,
+            [sys.executable, "-c", code],
+            env={"PYTHONHASHSEED": hash_seed, "PYTHONPATH": ":".join(sys.path)},
+            capture_output=True,
+            text=True,
+            check=True,
         ).stdout
         for hash_seed in ("1", "2")
-    ]  # fmt: skip
+    ]
     assert runs[0] == runs[1] != ""
 
 

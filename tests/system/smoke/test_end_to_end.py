@@ -33,8 +33,10 @@ def test_readme_tour_then_failover_and_restart(examples: Callable[..., ExampleRu
         events = fs.watch("/main", since=since)
         changes = [change for _ in range(3) for change in next(events).changes]
         assert [(change.change, change.path) for change in changes] == [
-            ("created", "/main/large"), ("created", "/main/small"), ("removed", "/main/large"),
-        ]  # fmt: skip
+            ("created", "/main/large"),
+            ("created", "/main/small"),
+            ("removed", "/main/large"),
+        ]
 
     cluster.down()
     cluster.up()

@@ -106,8 +106,9 @@ def test_certificates_pass_strict_openssl_verification(tmp_path: Path) -> None:
         assert done.returncode == 0, done.stderr
     done = subprocess.run(
         [openssl, "verify", "-verify_hostname", "n2", "-CAfile", tmp_path / "ca.crt", tmp_path / "n1.crt"],
-        capture_output=True, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        check=False,
+    )
     assert done.returncode != 0
 
 

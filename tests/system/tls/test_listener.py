@@ -148,9 +148,15 @@ async def test_old_versions_of_tls_are_not_offered(tmp_path: Path) -> None:
 async def allows_renegotiation(port: int, openssl: str) -> bool:
     """Return True if the server accepts a second handshake on a connection."""
     process = await asyncio.create_subprocess_exec(
-        openssl, "s_client", "-tls1_2", "-connect", f"127.0.0.1:{port}",
-        stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
-    )  # fmt: skip
+        openssl,
+        "s_client",
+        "-tls1_2",
+        "-connect",
+        f"127.0.0.1:{port}",
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+    )
     assert process.stdin is not None
     assert process.stdout is not None
     output = b""

@@ -70,7 +70,7 @@ MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
     ),
     "empty": (lambda at: (at / "s.key").write_bytes(b""), r"s\.key .* but contains nothing"),
     "missing": (lambda at: (at / "s.key").unlink(), r"s\.key does not exist"),
-}  # fmt: skip
+}
 
 
 async def test_client_reports_a_missing_private_key(tmp_path: Path) -> None:

@@ -174,9 +174,12 @@ def commit_with_fixed_key(cluster: LocalCluster) -> int:
     """Return the transaction's revision. Each further call is a retry."""
     body = {"do": [{"op": "write", "path": "/once", "data": "eA=="}, {"op": "remove", "path": "/once"}]}
     response = urllib3.request(
-        "POST", f"{cluster.url}/v1/transactions", json=body, headers={"Idempotency-Key": "once"},
+        "POST",
+        f"{cluster.url}/v1/transactions",
+        json=body,
+        headers={"Idempotency-Key": "once"},
         retries=urllib3.Retry(20, allowed_methods=None, status_forcelist=(502, 503, 504), backoff_factor=0.1),
-    )  # fmt: skip
+    )
     assert response.status == 200, response.data
     return int(response.json()["revision"])
 

@@ -58,9 +58,15 @@ class Cluster(Namespace[C]):
 
     @call(was="cluster_replace")
     async def replace(
-        self, member: str, peer: str | None = None, url: str | None = None, *, force: bool = False,
-        on_wait: Callable[[str], None] | None = None, timeout: float | None = None,
-    ) -> Member:  # fmt: skip
+        self,
+        member: str,
+        peer: str | None = None,
+        url: str | None = None,
+        *,
+        force: bool = False,
+        on_wait: Callable[[str], None] | None = None,
+        timeout: float | None = None,
+    ) -> Member:
         """Replace a lost member with a node that has an empty data directory, and return the member. The old data
         directory can never rejoin the cluster.
 
@@ -94,9 +100,13 @@ class Cluster(Namespace[C]):
 
     @call(was="cluster_remove")
     async def remove(
-        self, member: str, *, force: bool = False, on_wait: Callable[[str], None] | None = None,
+        self,
+        member: str,
+        *,
+        force: bool = False,
+        on_wait: Callable[[str], None] | None = None,
         timeout: float | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Remove a member from the cluster.
 
         ``force``: remove it even if the remaining members are missing chunks. Chunks whose only replica is on this
@@ -176,9 +186,15 @@ class Cluster(Namespace[C]):
 
     @call(was="cluster_place")
     async def place(
-        self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
-        witness: str | None = None, number: int | None = None, timeout: float | None = None,
-    ) -> PlacementReport:  # fmt: skip
+        self,
+        *,
+        copies: int | None = None,
+        without: Collection[str] | None = None,
+        with_members: Collection[str] = (),
+        witness: str | None = None,
+        number: int | None = None,
+        timeout: float | None = None,
+    ) -> PlacementReport:
         """Change the placement of large files. Returns the previous placement, with the new one as its plan.
         Rebalancing runs in the background; use ``wait`` to wait until all members have their replicas.
 
@@ -191,16 +207,26 @@ class Cluster(Namespace[C]):
         """
         members = None if without is None else [*without]
         body = build_model(
-            PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, witness=witness,
+            PlacementRequest,
+            copies=copies,
+            without=members,
+            with_members=[*with_members] or None,
+            witness=witness,
             number=number,
-        )  # fmt: skip
+        )
         return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout))
 
     @call(was="cluster_placement")
     async def placement(
-        self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
-        with_members: Collection[str] = (), witness: str | None = None, timeout: float | None = None,
-    ) -> PlacementReport:  # fmt: skip
+        self,
+        *,
+        plan: bool = False,
+        copies: int | None = None,
+        without: Collection[str] | None = None,
+        with_members: Collection[str] = (),
+        witness: str | None = None,
+        timeout: float | None = None,
+    ) -> PlacementReport:
         """Return the placement (which members store the replicas of large files) and the cluster's capacity.
 
         With ``plan``, ``copies``, ``without`` or ``witness``, the report also includes a dry run of ``place``:

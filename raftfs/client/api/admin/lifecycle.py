@@ -53,9 +53,13 @@ class LifecycleRules(Namespace[C]):
 
     @call(was="set_lifecycle")
     async def set(
-        self, path: StorePath, rules: Sequence[LifecycleRule], *, if_version: int | None = None,
+        self,
+        path: StorePath,
+        rules: Sequence[LifecycleRule],
+        *,
+        if_version: int | None = None,
         timeout: float | None = None,
-    ) -> Lifecycle:  # fmt: skip
+    ) -> Lifecycle:
         """Replace all lifecycle rules of a directory; an empty list removes them. Once the call returns, the previous
         rules delete nothing more. The rules end when the directory is deleted or renamed.
 
@@ -79,9 +83,13 @@ class LifecycleRules(Namespace[C]):
 
     @call(was="lifecycle_preview")
     async def preview(
-        self, path: StorePath, rules: Sequence[LifecycleRule], *, pages_max: int | None = None,
+        self,
+        path: StorePath,
+        rules: Sequence[LifecycleRule],
+        *,
+        pages_max: int | None = None,
         timeout: float | None = None,
-    ) -> LifecyclePreview:  # fmt: skip
+    ) -> LifecyclePreview:
         """Count what ``rules`` would delete below a directory now, without changing anything. ``pages_max``: stop after
         this many requests, each of which examines up to 1,000 files. Raises NotFound, NotADirectory."""
         total, pages = LifecyclePreview(next=""), 0
@@ -90,10 +98,13 @@ class LifecycleRules(Namespace[C]):
             request = replace(json_request("POST", _url(path), body, timeout), mutation=False)
             page, pages = await self._fetch(request, LifecyclePreview), pages + 1
             total = LifecyclePreview(
-                files=total.files + page.files, file_bytes=total.file_bytes + page.file_bytes,
-                versions=total.versions + page.versions, version_bytes=total.version_bytes + page.version_bytes,
-                examples=(total.examples + page.examples)[: limits.LIFECYCLE_EXAMPLES_MAX], next=page.next,
-            )  # fmt: skip
+                files=total.files + page.files,
+                file_bytes=total.file_bytes + page.file_bytes,
+                versions=total.versions + page.versions,
+                version_bytes=total.version_bytes + page.version_bytes,
+                examples=(total.examples + page.examples)[: limits.LIFECYCLE_EXAMPLES_MAX],
+                next=page.next,
+            )
         return total
 
 

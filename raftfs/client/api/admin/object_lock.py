@@ -84,9 +84,13 @@ class Retention(Namespace[C]):
         Raises ObjectLocked if the existing retention forbids the change, ObjectLockNotEnabled, NotFound.
         """
         body = build_model(
-            RetentionRequest, path=paths.normalize(path), revision=revision, mode=mode, retain_until_ms=retain_until_ms,
+            RetentionRequest,
+            path=paths.normalize(path),
+            revision=revision,
+            mode=mode,
+            retain_until_ms=retain_until_ms,
             bypass_governance=bypass_governance,
-        )  # fmt: skip
+        )
         await self._change_lock("/v1/retention", body, timeout)
 
     @call(was="set_legal_hold")

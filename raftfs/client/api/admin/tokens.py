@@ -34,10 +34,18 @@ class Tokens(Namespace[C]):
 
     @call(was="token_create")
     async def create(
-        self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
-        requests_per_s: int = 0, s3: bool = False, replace: bool = False, issuer: bool = False,
+        self,
+        name: str,
+        grants: Iterable[str] = (),
+        *,
+        token: str | None = None,
+        expires_s: float | None = None,
+        requests_per_s: int = 0,
+        s3: bool = False,
+        replace: bool = False,
+        issuer: bool = False,
         timeout: float | None = None,
-    ) -> str:  # fmt: skip
+    ) -> str:
         """Create an access token and return it. Save it: the servers store only its SHA-256 hash, so it cannot be shown
         again.
 
@@ -144,9 +152,15 @@ class Tokens(Namespace[C]):
 
     @call(was="certificate_allow")
     async def allow_certificate(
-        self, name: str, grants: Iterable[str] = (), *, expires_s: float | None = None, requests_per_s: int = 0,
-        issuer: bool = False, timeout: float | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        grants: Iterable[str] = (),
+        *,
+        expires_s: float | None = None,
+        requests_per_s: int = 0,
+        issuer: bool = False,
+        timeout: float | None = None,
+    ) -> None:
         """Authorize clients that present a client certificate with the common name ``name``. The other arguments are
         the same as for ``create``. ``list`` and ``revoke`` also apply to certificates."""
         await self._register_credential(
@@ -189,9 +203,14 @@ class Tokens(Namespace[C]):
             await self._delete(named_target("people", person), timeout, query)
 
     async def _register_credential(
-        self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
+        self,
+        name: str,
+        grants: Iterable[str],
+        expires_s: float | None,
+        requests_per_s: int,
+        timeout: float | None,
         **credential: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Register a token or certificate. ``credential`` holds the request fields that identify it to the servers."""
         body = build_model(
             TokenRequest,

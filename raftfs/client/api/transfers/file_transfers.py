@@ -92,9 +92,15 @@ class FileTransferMixin(StoreCalls):
                 raise
 
     async def _download_file(
-        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float
-        | None, changed_ns: int | None = None, may_replace: MayReplace | None = None,
-    ) -> int:  # fmt: skip
+        self,
+        name: str,
+        local: Path | IO[bytes],
+        query: Mapping[str, str],
+        tally: Tally,
+        timeout: float | None,
+        changed_ns: int | None = None,
+        may_replace: MayReplace | None = None,
+    ) -> int:
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
         download = await open_download(self._transport, name, query, timeout)
         tally.set_total_if_unknown(download.stop)
@@ -114,11 +120,18 @@ class FileTransferMixin(StoreCalls):
 
     @earlier_name
     async def _send_files(
-        self, files: list[LocalFile], empty: list[str], report: ProgressCallback | None, concurrency: int, ack: Ack,
-        on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: {}, *,
+        self,
+        files: list[LocalFile],
+        empty: list[str],
+        report: ProgressCallback | None,
+        concurrency: int,
+        ack: Ack,
+        on_error: OnError | None,
+        keep: transfer.MetadataFromStat = lambda found: {},
+        *,
         conditions: Mapping[str, Mapping[str, Any]] | None = None,
         on_sent: Callable[[str, FileRevision], object] | None = None,
-    ) -> dict[str, int]:  # fmt: skip
+    ) -> dict[str, int]:
         """Upload files of a local tree and create its empty directories. Returns the size of each uploaded file, keyed
         by its path in the store.
 
@@ -219,11 +232,20 @@ class FileTransferMixin(StoreCalls):
 
     @earlier_name
     async def _fetch_files(
-        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
-        *, revision: StoreRevision | None, consistency: Consistency = "linearizable", together: bool = True,
-        changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,
+        self,
+        top: str,
+        sizes: dict[str, int],
+        place: Callable[[str], Path],
+        tally: Tally,
+        concurrency: int,
+        *,
+        revision: StoreRevision | None,
+        consistency: Consistency = "linearizable",
+        together: bool = True,
+        changed_ns: Mapping[str, int] | None = None,
+        omissions: Omissions | None = None,
         may_replace: MayReplace | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Download selected files below the directory ``top``, at a single revision. When this returns, they are
         durable. Stored symbolic links fail with an OSError.
 

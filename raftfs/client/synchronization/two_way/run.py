@@ -33,10 +33,19 @@ from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
 
 
 async def sync_two_way(
-    client: FileTransferMixin, local: Path, top: str, excluded: ExcludeRules, *,
-    dry_run: bool, progress: bool | ProgressCallback | None, concurrency: int, on_error: transfer.OnError | None,
-    max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
-) -> BothSummary:  # fmt: skip
+    client: FileTransferMixin,
+    local: Path,
+    top: str,
+    excluded: ExcludeRules,
+    *,
+    dry_run: bool,
+    progress: bool | ProgressCallback | None,
+    concurrency: int,
+    on_error: transfer.OnError | None,
+    max_delete: float | None = None,
+    resync: bool = False,
+    trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
+) -> BothSummary:
     if sys.platform == "win32":
         raise ConfigError("`raftfs sync --both` needs Linux or macOS; on Windows, sync each direction with --update")
     deletion_limit.validate_max_delete(max_delete)

@@ -64,7 +64,9 @@ class AiohttpServer(web.Server):
         ``owner``. If the length is None (unknown), the handler keeps the connection until it has served a request
         without a body."""
         return AiohttpHandler(
-            self, owner, request_bytes,
+            self,
+            owner,
+            request_bytes,
             loop=asyncio.get_running_loop(),
             access_log=None,
             keepalive_timeout=self.keep_alive_s,
@@ -73,7 +75,7 @@ class AiohttpServer(web.Server):
             max_headers=HEADERS_MAX,
             lingering_time=LINGER_S_MAX,
             auto_decompress=False,
-        )  # fmt: skip
+        )
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         handler = request.protocol
@@ -90,9 +92,12 @@ class AiohttpServer(web.Server):
 
     @staticmethod
     def _create_request(
-        message: RawRequestMessage, payload: StreamReader, protocol: web.RequestHandler, writer: AbstractStreamWriter,
+        message: RawRequestMessage,
+        payload: StreamReader,
+        protocol: web.RequestHandler,
+        writer: AbstractStreamWriter,
         task: asyncio.Task[None],
-    ) -> web.BaseRequest:  # fmt: skip
+    ) -> web.BaseRequest:
         assert isinstance(protocol, AiohttpHandler)
         protocol.current_body = protocol.last_body = payload
         protocol.has_bad_version = message.version not in _HTTP_VERSIONS

@@ -43,9 +43,16 @@ class MirrorPass:
     it also checks the bytes of existing objects."""
 
     def __init__(
-        self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredStandbyMarker,
-        changes: Sequence[Change], jobs: int, *, verify: bool,
-    ) -> None:  # fmt: skip
+        self,
+        source: RemoteTree,
+        bucket: Bucket,
+        objects: ObjectWriter,
+        stored: StoredStandbyMarker,
+        changes: Sequence[Change],
+        jobs: int,
+        *,
+        verify: bool,
+    ) -> None:
         self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
         self._changes, self._verify = changes, verify
         # A copy, because the record may be saved before this pass has retried the skipped files that it clears.

@@ -20,10 +20,13 @@ _HEADER_VALUE: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _METADATA_BYTES_MAX: Final = 2048
 _DEFAULT_CONTENT_TYPE: Final = "application/octet-stream"
 _NATIVE_ARGUMENTS: Final = {
-    "s3:cache-control": "CacheControl", "s3:content-disposition": "ContentDisposition",
-    "s3:content-encoding": "ContentEncoding", "s3:content-language": "ContentLanguage", "s3:tags": "Tagging",
+    "s3:cache-control": "CacheControl",
+    "s3:content-disposition": "ContentDisposition",
+    "s3:content-encoding": "ContentEncoding",
+    "s3:content-language": "ContentLanguage",
+    "s3:tags": "Tagging",
     "s3:x-amz-website-redirect-location": "WebsiteRedirectLocation",
-}  # fmt: skip
+}
 """Metadata key of the S3 gateway → the boto3 argument that carries its value without counting as user metadata."""
 
 TOO_LARGE_REASON: Final = f"they exceed the {_METADATA_BYTES_MAX} bytes that S3 allows"

@@ -55,10 +55,17 @@ _PROMOTION_CHECK_S: Final = 60.0  # how often an idle replicator checks whether 
 
 
 async def follow_to_bucket(
-    source: AsyncClient, bucket: Bucket, roots: Iterable[StorePath] = ("/",), *,
-    rates: Sequence[ScheduledRateLimit] = (), jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-    compare: bool = False, once: bool = False, change_paths: bool = False, reseed: bool = False,
-) -> MarkerRecord:  # fmt: skip
+    source: AsyncClient,
+    bucket: Bucket,
+    roots: Iterable[StorePath] = ("/",),
+    *,
+    rates: Sequence[ScheduledRateLimit] = (),
+    jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    compare: bool = False,
+    once: bool = False,
+    change_paths: bool = False,
+    reseed: bool = False,
+) -> MarkerRecord:
     """Replicate the paths ``roots`` of ``source`` to a bucket until it is promoted, then return its record. The other
     arguments and the errors are those of ``follow``, except that only bucket versioning preserves what ``reseed``
     replaces. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""

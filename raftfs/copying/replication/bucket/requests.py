@@ -51,10 +51,14 @@ class ProviderError(errors.RaftfsError):
 _PROVIDER_ERROR_CLASSES: Final[dict[type[errors.RaftfsError], type[ProviderError]]] = {
     kind: type(kind.__name__, (kind, ProviderError), {"kind": kind})
     for kind in (
-        errors.Forbidden, errors.InvalidRequest, errors.NotFound, errors.PreconditionFailed, errors.Unavailable,
+        errors.Forbidden,
+        errors.InvalidRequest,
+        errors.NotFound,
+        errors.PreconditionFailed,
+        errors.Unavailable,
         errors.UploadNotFound,
     )
-}  # fmt: skip
+}
 
 
 def provider_error(kind: type[errors.RaftfsError], text: str, operation: str = "", code: str = "") -> ProviderError:
@@ -101,9 +105,12 @@ class Bucket:
 
         # Content-MD5 already protects the body, and many providers reject the newer checksums.
         config = Config(
-            max_pool_connections=_THREADS, retries={"mode": "standard"}, read_timeout=self._timeout_s,
-            request_checksum_calculation="when_required", response_checksum_validation="when_required",
-        )  # fmt: skip
+            max_pool_connections=_THREADS,
+            retries={"mode": "standard"},
+            read_timeout=self._timeout_s,
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
         return self._make_client(config=config, verify=self._ca_files[0])
 
     def __enter__(self) -> Self:

@@ -297,9 +297,14 @@ class FailbackMerge:
         (content,) = await upload_missing_chunks(self._reader, now, [difference], renewer)
         txn = Transaction()
         (txn.write if isinstance(content, bytes) else txn.compose)(
-            path, content, content_type=new.content_type, metadata=new.metadata, parents=True,  # type: ignore[arg-type]
-            if_absent=theirs is None, if_match=None if theirs is None else theirs.revision,
-        )  # fmt: skip
+            path,
+            content,  # type: ignore[arg-type]
+            content_type=new.content_type,
+            metadata=new.metadata,
+            parents=True,
+            if_absent=theirs is None,
+            if_match=None if theirs is None else theirs.revision,
+        )
         if version_id not in (None, buckets.NULL_ID):  # null would replace the promoted cluster's null version
             txn.set_version_id(version_id)
         if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):

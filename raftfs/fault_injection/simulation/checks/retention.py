@@ -222,8 +222,9 @@ class RetentionChecker:
         grants = stored.grants if stored is not None and stored.has_changing_grants else self.tokens[token]
         return any(
             grant.role == "admin" and paths.is_inside(top, grant.prefix) and paths.is_inside(path, top)
-            for grant in grants for top in self._defaults
-        )  # fmt: skip
+            for grant in grants
+            for top in self._defaults
+        )
 
     def _promise_for(self, stat: c.Stat) -> Promise:
         promise = self.promises.get(key := (stat.path, stat.contents_revision))

@@ -331,9 +331,13 @@ class SimNetwork:
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def _serve_rpc(
-        self, source: SimTransport, target: SimTransport, kind: str, payload: bytes,
+        self,
+        source: SimTransport,
+        target: SimTransport,
+        kind: str,
+        payload: bytes,
         response: asyncio.Future[bytes],
-    ) -> None:  # fmt: skip
+    ) -> None:
         try:
             result: bytes | RaftfsError = await target.handlers[kind](source.name, memoryview(payload))
         except RaftfsError as error:

@@ -248,20 +248,36 @@ class NodeObserver(Protocol):
     def report_node_failure(self, name: str, error: BaseException) -> None: ...
     def check_node(self, node: SimNode) -> None: ...
     def check_applied_entry(
-        self, node: SimNode, index: int, term: int, commands: Sequence[bytes], results: Sequence[Result],
+        self,
+        node: SimNode,
+        index: int,
+        term: int,
+        commands: Sequence[bytes],
+        results: Sequence[Result],
         state_hash: bytes,
-    ) -> None: ...  # fmt: skip
+    ) -> None: ...
 
 
 class SimNode:
     """A simulated node. ``up`` is True while its process is running and has completed startup."""
 
     def __init__(
-        self, config: NodeConfig, machine: SimMachine, network: SimNetwork, oracle: NodeObserver,
-        parts: MemberComponents, sizes: LogSizeLimits, flows: FlowControlLimits, trace: Callable[..., None], *,
-        roster: type[Roster], checks_uuids: bool, patch_state: Callable[[StateMachine], None],
-        store: type[SimChunkStore], patch_service: Callable[[Service], None],
-    ) -> None:  # fmt: skip
+        self,
+        config: NodeConfig,
+        machine: SimMachine,
+        network: SimNetwork,
+        oracle: NodeObserver,
+        parts: MemberComponents,
+        sizes: LogSizeLimits,
+        flows: FlowControlLimits,
+        trace: Callable[..., None],
+        *,
+        roster: type[Roster],
+        checks_uuids: bool,
+        patch_state: Callable[[StateMachine], None],
+        store: type[SimChunkStore],
+        patch_service: Callable[[Service], None],
+    ) -> None:
         """``roster`` decides which members may connect. Without ``checks_uuids``, the membership is fixed and the
         identities of data directories are not compared."""
         self._log_sizes, self._flow_limits, self._roster_type, self._checks_uuids = sizes, flows, roster, checks_uuids
@@ -393,10 +409,16 @@ class SimNode:
         chunks = self._store_type(self.machine.disk.chunks.root, clock=process.clock, space=space)
         self._cleanup.callback(chunks.close)
         self.service = Service(
-            config=config, consensus=self.consensus, transport=transport, chunks=chunks,
-            open_reader=lambda: self._open_reader(root), clock=SimClock(self.machine, process),
-            space=space, hashes=lambda: state.recent_state_hashes, tokens_version=lambda: state.tokens_version,
-        )  # fmt: skip
+            config=config,
+            consensus=self.consensus,
+            transport=transport,
+            chunks=chunks,
+            open_reader=lambda: self._open_reader(root),
+            clock=SimClock(self.machine, process),
+            space=space,
+            hashes=lambda: state.recent_state_hashes,
+            tokens_version=lambda: state.tokens_version,
+        )
         for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
             override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
         await transport.start()
@@ -418,9 +440,13 @@ class SimNode:
             index, configuration = state.configuration[0], decode_configuration(state.configuration[1])
         founder = self.machine.disk.root / "founder"
         return self._roster_type(
-            me=self.name, uuid=self.uuid, configuration=configuration, index=index,
-            is_founder=founder.exists(), save_founder=lambda: fsync.write_durably(founder, b""),
-        )  # fmt: skip
+            me=self.name,
+            uuid=self.uuid,
+            configuration=configuration,
+            index=index,
+            is_founder=founder.exists(),
+            save_founder=lambda: fsync.write_durably(founder, b""),
+        )
 
     async def _await_snapshot_then_restart(self, process: SimProcess) -> None:
         await self.service.snapshot_fetcher.restart_needed.wait()

@@ -68,20 +68,30 @@ class StockPySyncObjRaft(Raft):
             self.state.leader_heard_s = self._clock()
             first = message.prev_index + 1
             self._engine.deliver_message(
-                peer, type="append_entries", term=message.term, commit_index=message.commit_index,
-                prevLogIdx=message.prev_index, prevLogTerm=message.prev_term,
+                peer,
+                type="append_entries",
+                term=message.term,
+                commit_index=message.commit_index,
+                prevLogIdx=message.prev_index,
+                prevLogTerm=message.prev_term,
                 entries=[(entry.data, first + at, entry.term) for at, entry in enumerate(message.entries)],
-            )  # fmt: skip
+            )
         elif isinstance(message, m.AppendAck):
             self._engine.deliver_message(
-                peer, type="next_node_idx", next_node_idx=message.match_index + 1, reset=message.reset,
+                peer,
+                type="next_node_idx",
+                next_node_idx=message.match_index + 1,
+                reset=message.reset,
                 success=not message.reset,
-            )  # fmt: skip
+            )
         elif isinstance(message, m.VoteRequest):
             self._engine.deliver_message(
-                peer, type="request_vote", term=message.term, last_log_index=message.last_log_index,
+                peer,
+                type="request_vote",
+                term=message.term,
+                last_log_index=message.last_log_index,
                 last_log_term=message.last_log_term,
-            )  # fmt: skip
+            )
         elif isinstance(message, m.VoteGrant):
             self._engine.deliver_message(peer, type="response_vote", term=message.term)
         elif isinstance(message, m.TimeoutNow):

@@ -42,9 +42,13 @@ class FullDiskScenario:
     """Fills the disks of a healthy cluster, deletes files, and raises ``Violation`` unless the cluster recovers."""
 
     def __init__(
-        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random,
+        self,
+        loop: SimLoop,
+        nodes: dict[str, SimNode],
+        network: SimNetwork,
+        rng: random.Random,
         trace: Callable[..., None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop, self._nodes, self._network = loop, [*nodes.values()], network
         self._rng, self._trace = rng, trace
         self._files: dict[str, bytes] = {}

@@ -79,6 +79,4 @@ def _forge_harmful_messages(node: SimNode) -> list[m.Message]:
         probe_number = consensus._raft.reads._last_number
         return [m.AppendAck(term, 0, last, False), m.ProbeAck(term, probe_number)]
     entry = m.WireEntry(term + 1, NO_OP)
-    return [
-        m.PreVoteGrant(term + 1), m.VoteGrant(term), m.Append(term + 1, 0, last, last_term, last + 1, [entry])
-    ]  # fmt: skip
+    return [m.PreVoteGrant(term + 1), m.VoteGrant(term), m.Append(term + 1, 0, last, last_term, last + 1, [entry])]

@@ -29,20 +29,41 @@ class FaultScheduler:
     """Injects random faults until ``run`` is cancelled. ``only`` restricts the kinds of faults."""
 
     def __init__(
-        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, client_net: SimClientNetwork,
-        rng: random.Random, trace: Callable[..., None], only: Sequence[str] = (), slowdowns: Sequence[float] = (),
-    ) -> None:  # fmt: skip
+        self,
+        loop: SimLoop,
+        nodes: dict[str, SimNode],
+        network: SimNetwork,
+        client_net: SimClientNetwork,
+        rng: random.Random,
+        trace: Callable[..., None],
+        only: Sequence[str] = (),
+        slowdowns: Sequence[float] = (),
+    ) -> None:
         self._loop, self._nodes, self._network, self._client_net = loop, nodes, network, client_net
         self._rng, self._trace = rng, trace
         self._non_members = NonMemberInjector(loop, nodes, rng, trace)
         kinds = {
-            self._break_wire: 6.0, self._cut_link: 3.0, self._partition: 2.0, self._isolate: 4.0,
-            self._kill: 1.5, self._lose_power: 1.5, self._die_in_sync: 1.5, self._fail_sync: 0.5,
-            self._restart_all: 1.0, self._pause: 2.0, self._fill_disk: 1.0, self._slow_down: 1.0,
-            self._jump_wall: 1.0, self._drift: 0.5, self._transfer: 1.0, self._talk_nonsense: 0.5,
-            self._depose: 1.0, self._starve: 1.0, self._strand: 0.5,
+            self._break_wire: 6.0,
+            self._cut_link: 3.0,
+            self._partition: 2.0,
+            self._isolate: 4.0,
+            self._kill: 1.5,
+            self._lose_power: 1.5,
+            self._die_in_sync: 1.5,
+            self._fail_sync: 0.5,
+            self._restart_all: 1.0,
+            self._pause: 2.0,
+            self._fill_disk: 1.0,
+            self._slow_down: 1.0,
+            self._jump_wall: 1.0,
+            self._drift: 0.5,
+            self._transfer: 1.0,
+            self._talk_nonsense: 0.5,
+            self._depose: 1.0,
+            self._starve: 1.0,
+            self._strand: 0.5,
             self._come_as_a_stranger: 0.5,
-        }  # fmt: skip
+        }
         self._fault_kinds = list(kinds)
         self._weights = [weight * rng.choice((0.0, 1.0, 1.0, 4.0)) for weight in kinds.values()]
         if only:

@@ -374,10 +374,17 @@ class PlantedBugCase:
         """This case's scenario without the planted bug, for a control run that must find no violation."""
         defaults = BugSpec()
         return replace(
-            self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names,
-            idempotency_keys=True, roster=defaults.roster, machine=defaults.machine, store=defaults.store,
-            service=defaults.service, modules=defaults.modules,
-        )  # fmt: skip
+            self.spec,
+            components=self.intact_components,
+            forgets=None,
+            forgets_names=defaults.forgets_names,
+            idempotency_keys=True,
+            roster=defaults.roster,
+            machine=defaults.machine,
+            store=defaults.store,
+            service=defaults.service,
+            modules=defaults.modules,
+        )
 
 
 def _raft_bug(raft: type[Raft], *fault_kinds: str) -> BugSpec:

@@ -34,8 +34,8 @@ def evict_after_one_confirmation(service: Service) -> None:
     override(evictor, _replicas=OverridingProxy(evictor._replicas, locate_replicas=locate_replicas))
     evictor.conditions = (
         *_eviction_conditions_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
-        lambda case: bool(case.agreed)
-    )  # fmt: skip
+        lambda case: bool(case.agreed),
+    )
 
 
 def confirm_without_renewing_grace(service: Service) -> None:

@@ -56,9 +56,18 @@ class SimClient:
     """A client whose ``run`` method performs random operations until ``stopped`` is set."""
 
     def __init__(
-        self, name: str, loop: SimLoop, nodes: dict[str, SimNode], oracle: Oracle, net: SimClientNetwork,
-        rng: random.Random, trace: Callable[..., None], paths: list[str], *, idempotency_keys: bool = True,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        loop: SimLoop,
+        nodes: dict[str, SimNode],
+        oracle: Oracle,
+        net: SimClientNetwork,
+        rng: random.Random,
+        trace: Callable[..., None],
+        paths: list[str],
+        *,
+        idempotency_keys: bool = True,
+    ) -> None:
         self.name, self._loop, self._nodes, self._oracle = name, loop, nodes, oracle
         self._net, self._rng, self._trace, self._paths = net, rng, trace, paths
         self._node_index = self._home_index = rng.randrange(len(nodes))
@@ -231,9 +240,15 @@ class SimClient:
         return self._rng.random() < 0.5
 
     async def _try_put_and_record(
-        self, call: h.Write | h.Create | h.Swap, path: str, value: str, timeout_s: float | None = None, *,
-        if_match: int | None = None, if_absent: bool = False,
-    ) -> bool:  # fmt: skip
+        self,
+        call: h.Write | h.Create | h.Swap,
+        path: str,
+        value: str,
+        timeout_s: float | None = None,
+        *,
+        if_match: int | None = None,
+        if_absent: bool = False,
+    ) -> bool:
         data, attempt_timeout_s = value.encode(), self._random_timeout_s()
 
         async def body() -> AsyncIterator[bytes]:

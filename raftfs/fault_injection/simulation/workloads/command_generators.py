@@ -180,11 +180,22 @@ class CommandSource:
     def new_file(self, size: int, data: bytes | None = None, upload: int | None = None) -> c.CommitFile:
         path, metadata = self.file(), {self.pick("key", "mtime"): self.name()}
         return c.CommitFile(
-            path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
-            if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
-            public=self.is_new_option_set(), in_place=self.is_new_option_set(), private=self.is_new_option_set(),
-            imported=self.imported(path) if self.is_new_option_set() else None, as_key=self.is_new_option_set(),
-        )  # fmt: skip
+            path,
+            size,
+            data,
+            upload,
+            f"text/{self.name()}",
+            metadata,
+            self.if_match(path),
+            if_absent=self.rng.random() < 0.1,
+            parents=True,
+            lock=self.lock(path),
+            public=self.is_new_option_set(),
+            in_place=self.is_new_option_set(),
+            private=self.is_new_option_set(),
+            imported=self.imported(path) if self.is_new_option_set() else None,
+            as_key=self.is_new_option_set(),
+        )
 
     def past_ms(self) -> int:
         return max(0, self.reader.clock_ms() - self.pick(0, self.duration_ms()))
@@ -385,12 +396,23 @@ def _amend_version(s: CommandSource) -> c.AmendVersion:
 
 
 OPERATION_GENERATORS: Final[dict[type, Callable[[CommandSource], c.Operation]]] = {
-    c.CommitFile: _inline_write, c.Append: _inline_append, c.PatchFile: _patch_file, c.Remove: _remove,
-    c.Rename: _rename, c.Copy: _copy, c.SetMetadata: _set_metadata, c.Undelete: _undelete,
-    c.MakeDirectory: _make_directory, c.ConfigureObjectLock: _configure_lock,
-    c.ConfigureBucket: _configure_bucket, c.SetPublic: _set_public, c.AmendVersion: _amend_version,
-    c.ImportDeleteMarker: _import_marker, c.ImportRemoval: _import_removal, c.ImportDirectory: _import_directory,
-}  # fmt: skip
+    c.CommitFile: _inline_write,
+    c.Append: _inline_append,
+    c.PatchFile: _patch_file,
+    c.Remove: _remove,
+    c.Rename: _rename,
+    c.Copy: _copy,
+    c.SetMetadata: _set_metadata,
+    c.Undelete: _undelete,
+    c.MakeDirectory: _make_directory,
+    c.ConfigureObjectLock: _configure_lock,
+    c.ConfigureBucket: _configure_bucket,
+    c.SetPublic: _set_public,
+    c.AmendVersion: _amend_version,
+    c.ImportDeleteMarker: _import_marker,
+    c.ImportRemoval: _import_removal,
+    c.ImportDirectory: _import_directory,
+}
 
 
 def _transaction(s: CommandSource) -> c.Transaction:
@@ -587,9 +609,16 @@ def _set_lifecycle(s: CommandSource, path: str) -> c.SetLifecycle:
 
 def _token_create(s: CommandSource) -> c.TokenCreate:
     return c.TokenCreate(
-        s.name(), [c.Grant(*s.pick(*_GRANTS))], s.rng.randbytes(32), s.rarely(s.duration_ms()), s.pick(0, 9), "s" * 40,
-        s.often(), s.often(), not s.often(),
-    )  # fmt: skip
+        s.name(),
+        [c.Grant(*s.pick(*_GRANTS))],
+        s.rng.randbytes(32),
+        s.rarely(s.duration_ms()),
+        s.pick(0, 9),
+        "s" * 40,
+        s.often(),
+        s.often(),
+        not s.often(),
+    )
 
 
 def _create_and_rotate_token(s: CommandSource) -> Script:

@@ -42,10 +42,16 @@ class MembershipOperator:
     """Changes the membership until ``run`` is cancelled. ``only`` restricts the kinds of changes, by method name."""
 
     def __init__(
-        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random,
-        trace: Callable[..., None], create_node: Callable[[str, list[MemberConfig]], SimNode], only: Sequence[str] = (),
+        self,
+        loop: SimLoop,
+        nodes: dict[str, SimNode],
+        network: SimNetwork,
+        rng: random.Random,
+        trace: Callable[..., None],
+        create_node: Callable[[str, list[MemberConfig]], SimNode],
+        only: Sequence[str] = (),
         allow_direct: bool = True,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._loop, self._nodes, self._network, self._rng, self._trace = loop, nodes, network, rng, trace
         self._create_node, self._allow_direct = create_node, allow_direct
         self._founders = list(nodes)
@@ -193,7 +199,7 @@ class MembershipOperator:
     def _request_member_removal(self, name: str) -> None:
         self._submit_change(
             "remove", name, lambda now: now.without_member(name), lambda s: s.members.remove(name, timeout_s=_TIMEOUT_S)
-        )  # fmt: skip
+        )
 
     def _end_removed(self) -> None:
         """Stop a node that has been removed from the cluster."""
@@ -242,7 +248,7 @@ class MembershipOperator:
         new = MemberRecord(name, record.peer, record.url, voter=False)
         self._submit_change(
             "replace", name, lambda now: now.with_member(new), lambda s: s.members.replace(name, timeout_s=_TIMEOUT_S)
-        )  # fmt: skip
+        )
 
 
 async def _change_via_consensus(service: Service, *, change: Callable[[Configuration], Configuration]) -> None:

@@ -29,9 +29,15 @@ _SETTLE_TIMEOUT_S: Final = 20.0
 
 class PlacementOperator:
     def __init__(
-        self, loop: SimLoop, nodes: Mapping[str, SimNode], rng: random.Random, trace: Callable[..., None], *,
-        removes: bool, witness: bool,
-    ) -> None:  # fmt: skip
+        self,
+        loop: SimLoop,
+        nodes: Mapping[str, SimNode],
+        rng: random.Random,
+        trace: Callable[..., None],
+        *,
+        removes: bool,
+        witness: bool,
+    ) -> None:
         self._loop, self._nodes, self._rng, self._trace, self._removes = loop, nodes, rng, trace, removes
         self._replication_factor = rng.choice((2, 2, 3))
         self._period_s = rng.choice((0.3, 1.0))

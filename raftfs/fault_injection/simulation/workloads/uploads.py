@@ -71,16 +71,19 @@ class UploadingClient(SimClient):
         data = block_content(name)
         length = len(data) if self._rng.random() < 0.7 else None  # without a length, even one chunk takes an upload
         await self._send_and_record_change(
-            f"{type(command).__name__} {command.path} {name}", name,
+            f"{type(command).__name__} {command.path} {name}",
+            name,
             lambda service, write: service.uploads.put(command, UploadBody(data, length), write),
-        )  # fmt: skip
+        )
 
     async def _compose_large_file(self, path: str, source: str, name: str) -> None:
         await self._send_and_record_change(
-            f"compose {path} of {source} and {name}", name,
-            lambda service,
-            write: service.composer.compose(CommitFile(path, 0), [Slice(source), block_content(name)], write),
-        )  # fmt: skip
+            f"compose {path} of {source} and {name}",
+            name,
+            lambda service, write: service.composer.compose(
+                CommitFile(path, 0), [Slice(source), block_content(name)], write
+            ),
+        )
 
     async def _overwrite_with_block(self, path: str, name: str) -> None:
         parts: list[ComposePart] = [
@@ -89,9 +92,10 @@ class UploadingClient(SimClient):
             Slice(path, OVERWRITE_OFFSET + len(block_content(name))),
         ]
         await self._send_and_record_change(
-            f"overwrite {path} with {name}", name,
+            f"overwrite {path} with {name}",
+            name,
             lambda service, write: service.composer.compose(CommitFile(path, 0), parts, write),
-        )  # fmt: skip
+        )
 
     async def _copy(self, source: str, target: str) -> None:
         command = Copy(source, target, replace=True)
@@ -101,19 +105,21 @@ class UploadingClient(SimClient):
 
     async def _remove(self, path: str) -> None:
         await self._send_and_record_change(
-            f"remove {path}", "remove",
-            lambda service, write: service.files.remove(
-                path, kind="file", recursive=False, if_match=None, write=write),
-        )  # fmt: skip
+            f"remove {path}",
+            "remove",
+            lambda service, write: service.files.remove(path, kind="file", recursive=False, if_match=None, write=write),
+        )
 
     async def _upload_with_bad_checksum(self, path: str, name: str) -> None:
         """Upload bytes that do not match their checksum, which leaves an orphaned chunk."""
         data = block_content(name)
         await self._send_and_record_change(
-            f"break off {path}", name,
+            f"break off {path}",
+            name,
             lambda service, write: service.uploads.put(
-                CommitFile(path, 0), UploadBody(data, None), write, sha256=bytes(32)),
-        )  # fmt: skip
+                CommitFile(path, 0), UploadBody(data, None), write, sha256=bytes(32)
+            ),
+        )
 
     async def _send_and_record_change(self, what: str, name: str, change: Any) -> None:
         """Send a change and record its outcome for the checker. ``name`` is the name of the new block."""

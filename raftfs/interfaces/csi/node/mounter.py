@@ -120,9 +120,12 @@ class Mounter:
             log.info("mounting %s", volume.id)
             process = subprocess.Popen(
                 [*self._command, "--foreground", "-o", options, source, str(volume.mount_point)],
-                env=self._environment | {environment.TOKEN_VARIABLE: token}, stdin=subprocess.DEVNULL,
-                pass_fds=[lock], start_new_session=True, preexec_fn=_stop_with_parent,
-            )  # fmt: skip
+                env=self._environment | {environment.TOKEN_VARIABLE: token},
+                stdin=subprocess.DEVNULL,
+                pass_fds=[lock],
+                start_new_session=True,
+                preexec_fn=_stop_with_parent,
+            )
             return _RunningMount(process, spec.limits.memory_bytes)
         finally:
             os.close(lock)

@@ -34,9 +34,17 @@ class NodePlugin:
     loading = False
 
     def __init__(
-        self, driver_name: str, node_name: str, *, state_directory: Path, kubelet_directory: Path, root: str,
-        connection: Options, kubernetes: Kubernetes | None, node_limits: NodeLimits,
-    ) -> None:  # fmt: skip
+        self,
+        driver_name: str,
+        node_name: str,
+        *,
+        state_directory: Path,
+        kubelet_directory: Path,
+        root: str,
+        connection: Options,
+        kubernetes: Kubernetes | None,
+        node_limits: NodeLimits,
+    ) -> None:
         self._driver_name, self._node_name, self._kubernetes = driver_name, node_name, kubernetes
         self._state_directory = state_directory.resolve()
         self._socket = kubelet_directory / "plugins_registry" / f"{driver_name}.sock"

@@ -43,11 +43,24 @@ class SpilledInode(NamedTuple):
     @classmethod
     def from_inode(cls, node: Inode) -> SpilledInode:
         return cls(
-            node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
-            node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision,
-            node.names_revision, node.page_cache_revision, node.names_changed_ns, node.has_local_mtime,
-            node.kernel_cached_s, node.granted_s, node.attributes_cached_s, node.old_access_s,
-        )  # fmt: skip
+            node.node_id,
+            0 if node.parent is None else node.parent.node_id,
+            node.name,
+            node.entry.model_dump_json(),
+            node.observed.revision,
+            node.st_ino,
+            node.is_current,
+            node.lookup_count,
+            node.moved_revision,
+            node.names_revision,
+            node.page_cache_revision,
+            node.names_changed_ns,
+            node.has_local_mtime,
+            node.kernel_cached_s,
+            node.granted_s,
+            node.attributes_cached_s,
+            node.old_access_s,
+        )
 
     def to_inode(self, parent: Inode | None) -> Inode:
         observed = EntryAtRevision(Entry.model_validate_json(self.entry), self.revision)

@@ -124,7 +124,7 @@ class Inode:
         "st_ino",
         "uncached_until_s",
         "writers",
-    )  # fmt: skip
+    )
 
     def __init__(self, node_id: int, parent: Inode | None, name: str, observed: EntryAtRevision) -> None:
         self.node_id = node_id  # the kernel's ID for this inode; never reused

@@ -30,15 +30,27 @@ _CACHE_TTL_S: Final = 1.0
 _MODIFYING_OPEN_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_TRUNC  # O_RDONLY with O_TRUNC truncates too
 
 _NAME_OFFSETS: Final[Mapping[int, int]] = {
-    Opcode.CREATE: abi.CREATE.size, Opcode.MKNOD: abi.MAKE_NODE.size, Opcode.MKDIR: abi.MAKE_DIRECTORY.size,
-    Opcode.LINK: abi.LINK.size, Opcode.SYMLINK: 0, Opcode.UNLINK: 0, Opcode.RMDIR: 0,
-}  # fmt: skip
+    Opcode.CREATE: abi.CREATE.size,
+    Opcode.MKNOD: abi.MAKE_NODE.size,
+    Opcode.MKDIR: abi.MAKE_DIRECTORY.size,
+    Opcode.LINK: abi.LINK.size,
+    Opcode.SYMLINK: 0,
+    Opcode.UNLINK: 0,
+    Opcode.RMDIR: 0,
+}
 """The requests that create or delete a name, with the offset of the name in the body."""
 _RENAME_NAME_OFFSETS: Final[Mapping[int, int]] = {Opcode.RENAME: abi.RENAME.size, Opcode.RENAME2: abi.RENAME2.size}
 """The rename requests, with the offset of the two names in the body."""
-_MUTATING_OPCODES: Final = frozenset({
-    Opcode.OPEN, Opcode.SETATTR, Opcode.SETXATTR, Opcode.REMOVEXATTR, *_NAME_OFFSETS, *_RENAME_NAME_OFFSETS,
-})  # fmt: skip
+_MUTATING_OPCODES: Final = frozenset(
+    {
+        Opcode.OPEN,
+        Opcode.SETATTR,
+        Opcode.SETXATTR,
+        Opcode.REMOVEXATTR,
+        *_NAME_OFFSETS,
+        *_RENAME_NAME_OFFSETS,
+    }
+)
 _ENTRY_ACTIONS: Final[Mapping[int, str]] = {Opcode.UNLINK: "delete", Opcode.RMDIR: "delete"}
 _BUCKET_ACTIONS: Final[Mapping[int, str]] = {Opcode.MKDIR: "create-bucket", Opcode.RMDIR: "delete-bucket"}
 _RENAME_ACTIONS: Final = "get,list,put,delete"

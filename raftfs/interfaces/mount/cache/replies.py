@@ -76,12 +76,23 @@ def encode_attributes(node: Inode, owner: Owner, *, may_write: bool) -> bytes:
     has_name = node.parent is not None or node.node_id == abi.ROOT_NODE_ID
     size = node.size
     return abi.ATTRIBUTES.pack(
-        node.st_ino, size, -(-size // _BLOCK_BYTES),
-        atime_ns // _SECOND_NS, mtime_ns // _SECOND_NS, ctime_ns // _SECOND_NS,
-        atime_ns % _SECOND_NS, mtime_ns % _SECOND_NS, ctime_ns % _SECOND_NS,
-        shown, int(has_name), file_uid(node, owner), file_gid(node, owner), node.attributes.device or 0,
-        _PREFERRED_IO_BYTES, 0,
-    )  # fmt: skip
+        node.st_ino,
+        size,
+        -(-size // _BLOCK_BYTES),
+        atime_ns // _SECOND_NS,
+        mtime_ns // _SECOND_NS,
+        ctime_ns // _SECOND_NS,
+        atime_ns % _SECOND_NS,
+        mtime_ns % _SECOND_NS,
+        ctime_ns % _SECOND_NS,
+        shown,
+        int(has_name),
+        file_uid(node, owner),
+        file_gid(node, owner),
+        node.attributes.device or 0,
+        _PREFERRED_IO_BYTES,
+        0,
+    )
 
 
 def replace_st_ino(attributes: bytes, st_ino: int) -> bytes:

@@ -139,9 +139,11 @@ class DirtyExtents:
         index = self._remove_range(start, start + len(data))
         before = self._extents[index - 1] if index else None
         if (
-            isinstance(before, BufferedExtent) and before.stop == start and not before.is_uploading
+            isinstance(before, BufferedExtent)
+            and before.stop == start
+            and not before.is_uploading
             and len(before.data) + len(data) <= EXTENT_BYTES_MAX
-        ):  # fmt: skip
+        ):
             before.data += data
         else:
             self._extents.insert(index, BufferedExtent(start, bytearray(data)))
@@ -190,9 +192,10 @@ class DirtyExtents:
             if not isinstance(extent, BufferedExtent | SpilledExtent):
                 extents.append(extent)
             elif (
-                isinstance(before, SpilledExtent) and before.stop == extent.start
+                isinstance(before, SpilledExtent)
+                and before.stop == extent.start
                 and extent.stop - before.start <= EXTENT_BYTES_MAX
-            ):  # fmt: skip
+            ):
                 before.stop = extent.stop
             else:
                 extents.append(SpilledExtent(extent.start, extent.stop, file))

@@ -607,11 +607,15 @@ class FileContent:
         version = self._version.entry
         *appends, metadata_change = result.results
         self._validator.note_local_change_revisions(appends[0].revision, result.revision)
-        return version.model_copy(update={
-            "path": path, "size": appends[-1].size, "revision": metadata_change.revision,
-            "contents_revision": appends[-1].revision,
-            "metadata": apply_metadata_changes(for_new_contents(version.metadata), changes),
-        })  # fmt: skip
+        return version.model_copy(
+            update={
+                "path": path,
+                "size": appends[-1].size,
+                "revision": metadata_change.revision,
+                "contents_revision": appends[-1].revision,
+                "metadata": apply_metadata_changes(for_new_contents(version.metadata), changes),
+            }
+        )
 
     async def _try_save_growth(self, path: str, changes: MetadataChanges) -> Entry | None:
         """Save a very large file with appends if it has only grown. Return None if it must be composed instead."""
@@ -647,10 +651,12 @@ class FileContent:
         composed of slices of the old version and new extents."""
         entry = self._version.entry
         options: dict[str, Any] = {
-            "if_match": entry.revision, "content_type": entry.content_type or guess_content_type(path),
+            "if_match": entry.revision,
+            "content_type": entry.content_type or guess_content_type(path),
             "metadata": apply_metadata_changes(for_new_contents(entry.metadata), changes),
-            "lease": self._locks.lease_for_paths(path), "in_place": True,
-        }  # fmt: skip
+            "lease": self._locks.lease_for_paths(path),
+            "in_place": True,
+        }
         extents = list(self._dirty.extents_in_range(entry.size))
         try:
             if self._dirty.size_before_appends(entry.size) <= _REWRITE_BYTES_MAX and not any(

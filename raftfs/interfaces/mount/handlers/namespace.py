@@ -69,9 +69,16 @@ class NamespaceHandlers:
     # Creating
 
     async def _create_file(
-        self, request: FuseRequest, name: str, mode: int, data: bytes = b"", content_type: str | None = None,
-        metadata: Mapping[str, str] | None = None, *, is_exclusive: bool = True,
-    ) -> Inode:  # fmt: skip
+        self,
+        request: FuseRequest,
+        name: str,
+        mode: int,
+        data: bytes = b"",
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        *,
+        is_exclusive: bool = True,
+    ) -> Inode:
         """Create a file of any type except a directory, and return its inode. Raise AlreadyExists if the name is taken.
         ``is_exclusive``: the caller must be certain that no other program created the file."""
         parent = self._tree[request.node_id]
@@ -133,9 +140,12 @@ class NamespaceHandlers:
         while True:
             try:
                 node = await self._create_file(
-                    request, name, stat.S_IFREG | stat.S_IMODE(mode), content_type=guess_content_type(name),
+                    request,
+                    name,
+                    stat.S_IFREG | stat.S_IMODE(mode),
+                    content_type=guess_content_type(name),
                     is_exclusive=bool(flags & os.O_EXCL),
-                )  # fmt: skip
+                )
             except AlreadyExists:
                 if flags & os.O_EXCL:
                     raise

@@ -508,9 +508,10 @@ class OpenFiles:
     async def write_local_copies(self, reason: str) -> list[Path | None]:
         """Write a local copy of each unsaved file that ``Writeback`` does not own; return the copies' directories."""
         changed = [
-            (content, path) for node, content in self._contents.items()
+            (content, path)
+            for node, content in self._contents.items()
             if not node.is_new and (path := self._tree.path(node))
-        ]  # fmt: skip
+        ]
         copies = []
         for content, path in changed:
             if content.is_dirty:

@@ -193,8 +193,23 @@ def parse_init_flags(body: bytes) -> int:
 def parse_setattr(body: bytes) -> SetattrArgs:
     """Parse the body of SETATTR. Only the fields that ``valid`` selects are meaningful."""
     (
-        valid, _, _, size, _, atime, mtime, _, atime_ns, mtime_ns, _, mode, _, uid, gid, _,
-    ) = SET_ATTRIBUTES.unpack_from(body)  # fmt: skip
+        valid,
+        _,
+        _,
+        size,
+        _,
+        atime,
+        mtime,
+        _,
+        atime_ns,
+        mtime_ns,
+        _,
+        mode,
+        _,
+        uid,
+        gid,
+        _,
+    ) = SET_ATTRIBUTES.unpack_from(body)
     return SetattrArgs(valid, size, atime * 10**9 + atime_ns, mtime * 10**9 + mtime_ns, mode, uid, gid)
 
 

@@ -24,19 +24,39 @@ WRITE_BYTES_MAX: Final = 1024 * 1024
 _PAGE_BYTES: Final = 4096
 _REQUESTS_PER_TICK: Final = 32
 _KILL_CHECK_INTERVAL_S: Final = 0.2
-_CANCELLABLE_OPCODES: Final = frozenset({
-    Opcode.LOOKUP, Opcode.GETATTR, Opcode.READ, Opcode.READLINK, Opcode.OPEN, Opcode.CREATE, Opcode.OPENDIR,
-    Opcode.READDIR, Opcode.READDIRPLUS, Opcode.STATFS, Opcode.GETLK,
-})  # fmt: skip
+_CANCELLABLE_OPCODES: Final = frozenset(
+    {
+        Opcode.LOOKUP,
+        Opcode.GETATTR,
+        Opcode.READ,
+        Opcode.READLINK,
+        Opcode.OPEN,
+        Opcode.CREATE,
+        Opcode.OPENDIR,
+        Opcode.READDIR,
+        Opcode.READDIRPLUS,
+        Opcode.STATFS,
+        Opcode.GETLK,
+    }
+)
 """Requests that are cancelled when the calling program is killed. All others run to completion."""
 _LOCK_OPCODES: Final = frozenset({Opcode.SETLK, Opcode.SETLKW})
 """Also cancelled, but these finish only once the lock's outcome is known. The killed program does not wait for that."""
 _NO_REPLY_OPCODES: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT})
 _SUPPORTED_FEATURES: Final = (
-    abi.InitFlag.ASYNC_READ | abi.InitFlag.BIG_WRITES | abi.InitFlag.DO_READDIRPLUS | abi.InitFlag.PARALLEL_DIROPS
-    | abi.InitFlag.MAX_PAGES | abi.InitFlag.CACHE_SYMLINKS | abi.InitFlag.POSIX_LOCKS | abi.InitFlag.FLOCK_LOCKS
-    | abi.InitFlag.KILL_PRIVILEGES | abi.InitFlag.ATOMIC_O_TRUNC | abi.InitFlag.EXTENDED | abi.InitFlag.ALLOW_IDMAP
-)  # fmt: skip
+    abi.InitFlag.ASYNC_READ
+    | abi.InitFlag.BIG_WRITES
+    | abi.InitFlag.DO_READDIRPLUS
+    | abi.InitFlag.PARALLEL_DIROPS
+    | abi.InitFlag.MAX_PAGES
+    | abi.InitFlag.CACHE_SYMLINKS
+    | abi.InitFlag.POSIX_LOCKS
+    | abi.InitFlag.FLOCK_LOCKS
+    | abi.InitFlag.KILL_PRIVILEGES
+    | abi.InitFlag.ATOMIC_O_TRUNC
+    | abi.InitFlag.EXTENDED
+    | abi.InitFlag.ALLOW_IDMAP
+)
 
 Reply: TypeAlias = bytes | memoryview
 Handler: TypeAlias = Callable[[FuseRequest], Reply | Coroutine[Any, Any, Reply]]
@@ -162,9 +182,18 @@ class FuseChannel:
             self.can_expire_names.set()
         high_flags, low_flags = divmod(abi.parse_init_flags(request.body) & _SUPPORTED_FEATURES, 2**32)
         reply = abi.INIT_OUT.pack(
-            abi.PROTOCOL_MAJOR, min(minor, 36), readahead, low_flags, 64, 48, WRITE_BYTES_MAX, 1,
-            WRITE_BYTES_MAX // _PAGE_BYTES, 0, high_flags,
-        )  # fmt: skip
+            abi.PROTOCOL_MAJOR,
+            min(minor, 36),
+            readahead,
+            low_flags,
+            64,
+            48,
+            WRITE_BYTES_MAX,
+            1,
+            WRITE_BYTES_MAX // _PAGE_BYTES,
+            0,
+            high_flags,
+        )
         self._send_reply(request, reply)
 
     def _send_reply(self, request: FuseRequest, reply: Reply) -> None:

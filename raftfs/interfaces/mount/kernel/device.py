@@ -94,9 +94,13 @@ def _mount(directory: Path, options: Sequence[str]) -> int:
     with ours, theirs:
         result = subprocess.run(
             [find_fusermount(), "-o", ",".join(options), "--", str(directory)],
-            env=os.environ | {"_FUSE_COMMFD": str(theirs.fileno())}, pass_fds=[theirs.fileno()],
-            stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, check=False,
-        )  # fmt: skip
+            env=os.environ | {"_FUSE_COMMFD": str(theirs.fileno())},
+            pass_fds=[theirs.fileno()],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            check=False,
+        )
         if result.returncode:
             missing = "the directory does not exist: create it with `mkdir`"
             reason = _failure_reason(result.stderr) if os.path.lexists(directory) else missing

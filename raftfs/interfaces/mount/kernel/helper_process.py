@@ -22,8 +22,11 @@ class StatHelperProcess:
     def __init__(self, directory: Path, connection: int) -> None:
         self._process = subprocess.Popen(
             ["/bin/sh", "-c", _HELPER_SCRIPT, "raftfs-mount-guard", str(directory), str(connection)],
-            stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True,
-        )  # fmt: skip
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
         assert self._process.stdin is not None
         self._input = self._process.stdin
         os.set_blocking(self._input.fileno(), False)

@@ -33,8 +33,11 @@ class _SyscallNumbers(NamedTuple):
 _X86_64: Final = _SyscallNumbers((49, 83, 86, 88, 133, 258, 259, 265, 266), (4, 6, 21, 262, 269, 332, 439), 5, 262, 332)
 _GENERIC: Final = _SyscallNumbers((33, 34, 36, 37, 200), (48, 79, 291, 439), 80, 79, 291)
 _SYSCALLS: Final = {
-    "x86_64": _X86_64, "aarch64": _GENERIC, "riscv64": _GENERIC, "loongarch64": _GENERIC,
-}.get(os.uname().machine)  # fmt: skip
+    "x86_64": _X86_64,
+    "aarch64": _GENERIC,
+    "riscv64": _GENERIC,
+    "loongarch64": _GENERIC,
+}.get(os.uname().machine)
 
 
 class _Syscall(NamedTuple):

@@ -244,10 +244,19 @@ class _DirectoryLock:
             return False
         local = self._mount_point.joinpath(*self._view.tree.components_below_mount_root(path))
         self._blocker = await asyncio.create_subprocess_exec(
-            sys.executable, "-I", "-S", "-c", _BLOCKER_SCRIPT, local, str(self._node.st_ino), cwd="/",
-            start_new_session=True, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+            sys.executable,
+            "-I",
+            "-S",
+            "-c",
+            _BLOCKER_SCRIPT,
+            local,
+            str(self._node.st_ino),
+            cwd="/",
+            start_new_session=True,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
-        )  # fmt: skip
+        )
         assert self._blocker.stdout is not None
         if not await self._blocker.stdout.readline():
             await self._stop_lock_holding_process()

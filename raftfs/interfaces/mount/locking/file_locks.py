@@ -108,8 +108,10 @@ class _LockedFile:
         if processes and not self.is_fence_logged:
             log.warning(
                 "the locks on %s were lost with this mount's lease; the file cannot be changed or locked on this "
-                "machine until process %s closes it", self.target.path, ", ".join(processes),
-            )  # fmt: skip
+                "machine until process %s closes it",
+                self.target.path,
+                ", ".join(processes),
+            )
         self.is_fence_logged = bool(processes)
         return bool(processes)
 
@@ -187,8 +189,9 @@ class FileLockManager:
             self._logged_wal_index = node.entry.path
             log.warning(
                 "another machine has the SQLite database %s open in WAL mode, so it is locked here; to share it, use "
-                "journal_mode=DELETE", sqlite_files.owning_database_path(node.entry.path),
-            )  # fmt: skip
+                "journal_mode=DELETE",
+                sqlite_files.owning_database_path(node.entry.path),
+            )
         return is_used
 
     async def set_lock(self, node: Inode, request: FuseRequest, *, wait: bool) -> FileLockGrant | None:

@@ -27,10 +27,17 @@ from raftfs.interfaces.s3.protocol.xml import format_time
 
 _SCHEME: Final = "AWS "
 _SIGNED_PARAMETERS: Final = SUBRESOURCES | {
-    "partNumber", "response-cache-control", "response-content-disposition", "response-content-encoding",
-    "response-content-language", "response-content-type", "response-expires", "select-type", "storageClass",
+    "partNumber",
+    "response-cache-control",
+    "response-content-disposition",
+    "response-content-encoding",
+    "response-content-language",
+    "response-content-type",
+    "response-expires",
+    "select-type",
+    "storageClass",
     "versionId",
-}  # fmt: skip
+}
 """Every parameter that selects an operation is signed, or the holder of a URL could turn it into another operation."""
 _UNSIGNED_BY_BOTOCORE: Final = {"attributes", "encryption", "ownershipControls", "policyStatus", "publicAccessBlock"}
 """Reading these reveals no data."""

@@ -195,9 +195,11 @@ def _parse_header_signature(
 def check_clock_skew(time: datetime, time_text: str, now: datetime) -> None:
     if abs(now - time) > CLOCK_SKEW_MAX:
         raise S3Error(
-            "RequestTimeTooSkewed", RequestTime=time_text, ServerTime=format_time(now),
+            "RequestTimeTooSkewed",
+            RequestTime=time_text,
+            ServerTime=format_time(now),
             MaxAllowedSkewMilliseconds=str(CLOCK_SKEW_MAX // timedelta(milliseconds=1)),
-        )  # fmt: skip
+        )
 
 
 def parse_http_date(text: str) -> datetime:
@@ -275,9 +277,12 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
         if other != canonical and _is_signed_by(signer, other):
             return
     raise S3Error(
-        "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature,
-        StringToSign=_string_to_sign(signer, canonical), CanonicalRequest=canonical,
-    )  # fmt: skip
+        "SignatureDoesNotMatch",
+        AWSAccessKeyId=signer.access_key,
+        SignatureProvided=signer.seed_signature,
+        StringToSign=_string_to_sign(signer, canonical),
+        CanonicalRequest=canonical,
+    )
 
 
 def unsigned_headers_error(names: Iterable[str]) -> S3Error:

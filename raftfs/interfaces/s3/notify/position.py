@@ -112,9 +112,14 @@ class DeliveryPositionFile:
         """Write the file under a lease or, without one, only if its revision is still ``version`` (None: absent)."""
         try:
             await self._store.write(
-                self._path, msgspec.json.encode(position) + b"\n", content_type="application/json", parents=True,
-                lease=lease, if_match=version, if_absent=lease is None and version is None,
-            )  # fmt: skip
+                self._path,
+                msgspec.json.encode(position) + b"\n",
+                content_type="application/json",
+                parents=True,
+                lease=lease,
+                if_match=version,
+                if_absent=lease is None and version is None,
+            )
         except errors.Forbidden:
             # A position that another gateway creates after this rejection cannot precede the revision recorded here.
             self._write_was_rejected = True

@@ -134,6 +134,8 @@ def _rule_to_xml(rule: NotificationRule) -> Value:
     filters = {"prefix": rule.prefix, "suffix": rule.suffix}
     elements: list[Value] = [{"Name": name, "Value": value} for name, value in filters.items() if value]
     return {
-        "Id": rule.id, rule.kind: rule.arn, "Event": rule.events,
+        "Id": rule.id,
+        rule.kind: rule.arn,
+        "Event": rule.events,
         "Filter": {"S3Key": {"FilterRule": elements}} if elements else None,
-    }  # fmt: skip
+    }

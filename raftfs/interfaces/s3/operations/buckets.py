@@ -50,13 +50,20 @@ async def list_buckets(call: S3Call) -> Response:
     if len(found) > limit:
         found = found[:limit]
         token = encode_continuation_token(found[-1].name) if found else None
-    return xml_response("ListAllMyBucketsResult", {
-        "Owner": OWNER_ELEMENT,
-        "Buckets": {"Bucket": [
-            {"Name": each.name, "CreationDate": time_from_ms(each.created_ms), "BucketRegion": region} for each in found
-        ]},
-        "ContinuationToken": token, "Prefix": prefix or None,
-    })  # fmt: skip
+    return xml_response(
+        "ListAllMyBucketsResult",
+        {
+            "Owner": OWNER_ELEMENT,
+            "Buckets": {
+                "Bucket": [
+                    {"Name": each.name, "CreationDate": time_from_ms(each.created_ms), "BucketRegion": region}
+                    for each in found
+                ]
+            },
+            "ContinuationToken": token,
+            "Prefix": prefix or None,
+        },
+    )
 
 
 async def _visible_buckets(call: S3Call) -> list[Entry]:
@@ -123,9 +130,10 @@ async def create_bucket(call: S3Call) -> Response:
             raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
         if wants_lock and await call.store.admin.retention.show(call.bucket_path) is None:
             raise S3Error(
-                "BucketAlreadyOwnedByYou", "The bucket exists without object lock. Enable versioning for it, then use "
-                "PutObjectLockConfiguration", BucketName=call.bucket,
-            ) from None  # fmt: skip
+                "BucketAlreadyOwnedByYou",
+                "The bucket exists without object lock. Enable versioning for it, then use PutObjectLockConfiguration",
+                BucketName=call.bucket,
+            ) from None
         differs = any(read_setting(entry.metadata, name) != value for name, value in settings.items())
         if call.settings.region != "us-east-1" or differs:
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
@@ -169,9 +177,10 @@ async def delete_bucket(call: S3Call) -> Response:
         settings = await call.bucket_settings_for(call.bucket_path)
         if settings.is_versioned and await bucket_has_versions(call.for_lookups(), settings):
             raise S3Error(
-                "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
-                "bucket.", BucketName=call.bucket,
-            )  # fmt: skip
+                "BucketNotEmpty",
+                "The bucket you tried to delete is not empty. You must delete all versions in the bucket.",
+                BucketName=call.bucket,
+            )
         await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
     except errors.ObjectLocked as error:
         raise S3Error("BucketNotEmpty", errors.without_operation_index(error.detail), BucketName=call.bucket) from None

@@ -64,8 +64,10 @@ class _KeyPager:
         except RaftfsError as error:
             raise to_s3_error(error) from None
         key_start = self._key_start
-        found = [(entry.path[key_start:] if entry.type == "file" else self._directory_key(entry), entry)
-                 for entry in page.entries]  # fmt: skip
+        found = [
+            (entry.path[key_start:] if entry.type == "file" else self._directory_key(entry), entry)
+            for entry in page.entries
+        ]
         return found, None if page.next is None else self._dir_prefix + page.next
 
     def _directory_key(self, entry: KeyListingEntry) -> str:
@@ -200,13 +202,20 @@ async def list_objects(call: S3Call) -> Response:
     prefix, delimiter, marker = query.get_text("prefix"), query.get_text("delimiter"), query.get_text("marker")
     limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
     found = await list_page(call, prefix, delimiter, marker, limit)
-    return xml_response("ListBucketResult", {
-        "Name": call.bucket, "Prefix": encoder.encode(prefix), "Marker": encoder.encode(marker), "MaxKeys": limit,
-        "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
-        "EncodingType": encoder.encoding or None,
-        "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
-        **_page_elements(found, encoder, [], with_owner=True),
-    })  # fmt: skip
+    return xml_response(
+        "ListBucketResult",
+        {
+            "Name": call.bucket,
+            "Prefix": encoder.encode(prefix),
+            "Marker": encoder.encode(marker),
+            "MaxKeys": limit,
+            "Delimiter": encoder.encode(delimiter) or None,
+            "IsTruncated": found.last_key is not None,
+            "EncodingType": encoder.encoding or None,
+            "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
+            **_page_elements(found, encoder, [], with_owner=True),
+        },
+    )
 
 
 async def list_objects_v2(call: S3Call) -> Response:
@@ -218,15 +227,22 @@ async def list_objects_v2(call: S3Call) -> Response:
     found = await list_page(call, prefix, delimiter, after, limit)
     owner = query.get_text("fetch-owner").lower() == "true"
     grants = await grants_for_metadata(call)
-    return xml_response("ListBucketResult", {
-        "Name": call.bucket, "Prefix": encoder.encode(prefix), "MaxKeys": limit,
-        "Delimiter": encoder.encode(delimiter) or None,
-        "KeyCount": len(found.objects) + len(found.prefixes), "IsTruncated": found.last_key is not None,
-        "EncodingType": encoder.encoding or None, "ContinuationToken": token,
-        "NextContinuationToken": None if found.last_key is None else encode_continuation_token(found.last_key),
-        "StartAfter": None if start is None else encoder.encode(start),
-        **_page_elements(found, encoder, grants, with_owner=owner),
-    })  # fmt: skip
+    return xml_response(
+        "ListBucketResult",
+        {
+            "Name": call.bucket,
+            "Prefix": encoder.encode(prefix),
+            "MaxKeys": limit,
+            "Delimiter": encoder.encode(delimiter) or None,
+            "KeyCount": len(found.objects) + len(found.prefixes),
+            "IsTruncated": found.last_key is not None,
+            "EncodingType": encoder.encoding or None,
+            "ContinuationToken": token,
+            "NextContinuationToken": None if found.last_key is None else encode_continuation_token(found.last_key),
+            "StartAfter": None if start is None else encoder.encode(start),
+            **_page_elements(found, encoder, grants, with_owner=owner),
+        },
+    )
 
 
 def encode_continuation_token(key: str) -> str:

@@ -211,9 +211,10 @@ async def upload_part(call: S3Call) -> Response:
         raise S3Error("EntityTooLarge", ProposedSize=str(content.size), MaxSizeAllowed=str(PART_BYTES_MAX))
     if upload.algorithm and content.algorithm != upload.algorithm:
         raise S3Error(
-            "InvalidRequest", f"Checksum Type mismatch occurred, expected checksum Type: {upload.algorithm}, actual "
+            "InvalidRequest",
+            f"Checksum Type mismatch occurred, expected checksum Type: {upload.algorithm}, actual "
             f"checksum Type: {content.algorithm}",
-        )  # fmt: skip
+        )
     async with _new_part(call, upload.id, number) as names:
         with translate_write_errors(call.key):
             await call.store.stage_upload(names.data, call.path, content.pieces(), content.size)
@@ -302,17 +303,34 @@ async def list_parts(call: S3Call) -> Response:
     limit, marker = query.get_int("max-parts", 1000, 1000), query.get_int("part-number-marker", 0, PARTS_MAX)
     following = [part for part in (await _load_parts(call, upload.id)).values() if part.number > marker]
     shown = following[:limit]
-    return xml_response("ListPartsResult", {
-        "Bucket": call.bucket, "Key": encoder.encode(call.key), "UploadId": upload.id, "PartNumberMarker": marker,
-        "NextPartNumberMarker": shown[-1].number if shown else 0, "MaxParts": limit,
-        "IsTruncated": len(following) > len(shown), "EncodingType": encoder.encoding or None,
-        "Part": [
-            {"PartNumber": part.number, "LastModified": time_from_ms(part.created_ms), "ETag": f'"{part.sums.etag}"',
-             "Size": part.size, **part.sums.part_xml_elements} for part in shown
-        ],
-        "Initiator": OWNER_ELEMENT, "Owner": OWNER_ELEMENT, "StorageClass": "STANDARD",
-        "ChecksumAlgorithm": upload.algorithm.upper() or None, "ChecksumType": upload.checksum_type or None,
-    })  # fmt: skip
+    return xml_response(
+        "ListPartsResult",
+        {
+            "Bucket": call.bucket,
+            "Key": encoder.encode(call.key),
+            "UploadId": upload.id,
+            "PartNumberMarker": marker,
+            "NextPartNumberMarker": shown[-1].number if shown else 0,
+            "MaxParts": limit,
+            "IsTruncated": len(following) > len(shown),
+            "EncodingType": encoder.encoding or None,
+            "Part": [
+                {
+                    "PartNumber": part.number,
+                    "LastModified": time_from_ms(part.created_ms),
+                    "ETag": f'"{part.sums.etag}"',
+                    "Size": part.size,
+                    **part.sums.part_xml_elements,
+                }
+                for part in shown
+            ],
+            "Initiator": OWNER_ELEMENT,
+            "Owner": OWNER_ELEMENT,
+            "StorageClass": "STANDARD",
+            "ChecksumAlgorithm": upload.algorithm.upper() or None,
+            "ChecksumType": upload.checksum_type or None,
+        },
+    )
 
 
 async def list_uploads(call: S3Call) -> Response:
@@ -343,19 +361,35 @@ async def list_uploads(call: S3Call) -> Response:
         if is_common:
             prefixes.append(common)
             continue
-        shown.append({
-            "Key": encoder.encode(key), "UploadId": upload.id, "Initiator": OWNER_ELEMENT, "Owner": OWNER_ELEMENT,
-            "StorageClass": "STANDARD", "Initiated": time_from_ms(upload.created_ms),
-            "ChecksumAlgorithm": upload.algorithm.upper() or None, "ChecksumType": upload.checksum_type or None,
-        })  # fmt: skip
-    return xml_response("ListMultipartUploadsResult", {
-        "Bucket": call.bucket, "KeyMarker": encoder.encode(key_marker), "UploadIdMarker": id_marker,
-        "NextKeyMarker": encoder.encode(last[0]) if truncated else None,
-        "NextUploadIdMarker": last[1] if truncated else None,
-        "Prefix": encoder.encode(prefix), "Delimiter": encoder.encode(delimiter) or None, "MaxUploads": limit,
-        "IsTruncated": truncated, "EncodingType": encoder.encoding or None, "Upload": shown,
-        "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in prefixes],
-    })  # fmt: skip
+        shown.append(
+            {
+                "Key": encoder.encode(key),
+                "UploadId": upload.id,
+                "Initiator": OWNER_ELEMENT,
+                "Owner": OWNER_ELEMENT,
+                "StorageClass": "STANDARD",
+                "Initiated": time_from_ms(upload.created_ms),
+                "ChecksumAlgorithm": upload.algorithm.upper() or None,
+                "ChecksumType": upload.checksum_type or None,
+            }
+        )
+    return xml_response(
+        "ListMultipartUploadsResult",
+        {
+            "Bucket": call.bucket,
+            "KeyMarker": encoder.encode(key_marker),
+            "UploadIdMarker": id_marker,
+            "NextKeyMarker": encoder.encode(last[0]) if truncated else None,
+            "NextUploadIdMarker": last[1] if truncated else None,
+            "Prefix": encoder.encode(prefix),
+            "Delimiter": encoder.encode(delimiter) or None,
+            "MaxUploads": limit,
+            "IsTruncated": truncated,
+            "EncodingType": encoder.encoding or None,
+            "Upload": shown,
+            "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in prefixes],
+        },
+    )
 
 
 def _is_after_upload_id_marker(
@@ -415,9 +449,10 @@ async def _compose_object(call: S3Call, requested: Iterable[Element]) -> Respons
     if (declared := call.request.header("x-amz-mp-object-size")) and declared != str(size):
         raise S3Error("InvalidRequest", f"The object is {size} bytes long, but x-amz-mp-object-size is {declared}")
     metadata = {
-        **upload.metadata, **attributes.checksums_to_metadata(sums, size),
+        **upload.metadata,
+        **attributes.checksums_to_metadata(sums, size),
         **attributes.parts_to_metadata([(part.size, part.sums) for part in parts], upload.id),
-    }  # fmt: skip
+    }
     stored = {
         key: value
         for key, value in attributes.drop_part_checksums_if_too_big({}, metadata).items()
@@ -497,9 +532,12 @@ def _validate_requested_parts(
     for part in found[:-1]:
         if part.size < PART_BYTES_MIN:
             raise S3Error(
-                "EntityTooSmall", ProposedSize=str(part.size), MinSizeAllowed=str(PART_BYTES_MIN),
-                PartNumber=str(part.number), ETag=part.sums.etag,
-            )  # fmt: skip
+                "EntityTooSmall",
+                ProposedSize=str(part.size),
+                MinSizeAllowed=str(PART_BYTES_MIN),
+                PartNumber=str(part.number),
+                ETag=part.sums.etag,
+            )
     return found
 
 

@@ -33,10 +33,13 @@ from raftfs.interfaces.s3.protocol.xml import Element, Value
 from raftfs.models import Entry, Version
 
 _RESPONSE_OVERRIDES: Final = {
-    "response-cache-control": "Cache-Control", "response-content-disposition": "Content-Disposition",
-    "response-content-encoding": "Content-Encoding", "response-content-language": "Content-Language",
-    "response-content-type": "Content-Type", "response-expires": "Expires",
-}  # fmt: skip
+    "response-cache-control": "Cache-Control",
+    "response-content-disposition": "Content-Disposition",
+    "response-content-encoding": "Content-Encoding",
+    "response-content-language": "Content-Language",
+    "response-content-type": "Content-Type",
+    "response-expires": "Expires",
+}
 
 
 async def put_object(call: S3Call) -> Response:
@@ -309,14 +312,20 @@ async def get_object_attributes(call: S3Call) -> Response:
         shown = sizes[int(marker) :][: int(limit)]
         following = int(marker) + len(shown)
         content["ObjectParts"] = {
-            "PartsCount": len(sizes), "PartNumberMarker": int(marker), "NextPartNumberMarker": following,
-            "MaxParts": int(limit), "IsTruncated": following < len(sizes),
+            "PartsCount": len(sizes),
+            "PartNumberMarker": int(marker),
+            "NextPartNumberMarker": following,
+            "MaxParts": int(limit),
+            "IsTruncated": following < len(sizes),
             "Part": [
-                {"PartNumber": number, "Size": size,
-                    **(attributes.part_checksums(entry, number) or Checksums("")).part_xml_elements}
+                {
+                    "PartNumber": number,
+                    "Size": size,
+                    **(attributes.part_checksums(entry, number) or Checksums("")).part_xml_elements,
+                }
                 for number, size in enumerate(shown, int(marker) + 1)
             ],
-        }  # fmt: skip
+        }
     if "StorageClass" in requested:
         content["StorageClass"] = "STANDARD"
     if "ObjectSize" in requested:

@@ -28,13 +28,27 @@ from raftfs.interfaces.s3.protocol.request import S3Request, decode_text
 OPERATION: Final = table.BY_NAME["PostObject"]
 _POLICY_EXEMPT: Final = ("file", "policy", "x-amz-signature", "awsaccesskeyid", "signature")
 _HEADER_FIELDS: Final = (
-    "cache-control", "content-disposition", "content-encoding", "content-language", "content-md5", "content-type",
-    "content-range", "expires", *routing.CONDITION_HEADERS,
-)  # fmt: skip
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+    "content-range",
+    "expires",
+    *routing.CONDITION_HEADERS,
+)
 """Fields that act like the header of the same name, as do all ``x-amz-`` fields."""
 _FORM_FIELDS: Final = (
-    *_POLICY_EXEMPT, "acl", "bucket", "key", "redirect", "success_action_redirect", "success_action_status", "tagging",
-)  # fmt: skip
+    *_POLICY_EXEMPT,
+    "acl",
+    "bucket",
+    "key",
+    "redirect",
+    "success_action_redirect",
+    "success_action_status",
+    "tagging",
+)
 _FILENAME_VARIABLE: Final = "${filename}"
 _PARAMETER_PATTERN: Final = re.compile(r'(?<!\w)(\w+)=(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))')
 

@@ -24,17 +24,29 @@ from raftfs.interfaces.s3.protocol.request import (
 
 Verdict = Literal["accept", "ignore", "reject"]
 
-_COMMON_HEADERS: Final = frozenset({
-    "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
-    "x-amz-sdk-checksum-algorithm", "x-amz-trailer", SESSION_TOKEN,
-})  # fmt: skip
+_COMMON_HEADERS: Final = frozenset(
+    {
+        "x-amz-content-sha256",
+        "x-amz-date",
+        "x-amz-decoded-content-length",
+        "x-amz-expected-bucket-owner",
+        "x-amz-sdk-checksum-algorithm",
+        "x-amz-trailer",
+        SESSION_TOKEN,
+    }
+)
 CONDITION_HEADERS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
 _SIGV2_PARAMETERS: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
 _MINIO_PREFIXES: Final = (
-    "x-minio-check-replication-", "x-minio-extract", "x-minio-fanout-", "x-minio-force-", "x-minio-internal-",
-    "x-minio-replication-", "x-minio-source-",
-)  # fmt: skip
+    "x-minio-check-replication-",
+    "x-minio-extract",
+    "x-minio-fanout-",
+    "x-minio-force-",
+    "x-minio-internal-",
+    "x-minio-replication-",
+    "x-minio-source-",
+)
 """Prefixes of MinIO's request headers, which every operation rejects unless it accepts them by name."""
 
 _TARGET_PARAMETERS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})

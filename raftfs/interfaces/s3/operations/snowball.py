@@ -33,9 +33,14 @@ _INHERITED_HEADERS: Final = ("x-amz-meta-", "x-amz-tagging", "x-amz-acl", "cache
 """The prefixes of the request headers that apply to every member."""
 _PAX_HEADER_PREFIX: Final = "minio.metadata."
 _PAX_HEADERS: Final = (
-    "x-amz-meta-", "cache-control", "content-disposition", "content-encoding", "content-language", "content-type",
+    "x-amz-meta-",
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
     "expires",
-)  # fmt: skip
+)
 """The prefixes of the headers that a member can set for itself. None of them needs a further permission."""
 _HEADER_PATTERN: Final = re.compile(r"[A-Za-z0-9!#$&'*+.^_`|~-]+\n[^\x00-\x08\x0a-\x1f\x7f]*")
 """A name and a value that HTTP could have carried, separated by a line break."""

@@ -93,8 +93,10 @@ async def respond(request: S3Request, store: AsyncClient, authenticate: Authenti
         content: xml.Value = {f"{action}Result": result, "ResponseMetadata": {"RequestId": request_id}}
         return _xml_response(f"{action}Response", content, 200)
     details = {
-        "Type": "Sender" if failure.status < 500 else "Receiver", "Code": failure.code, "Message": failure.message,
-    }  # fmt: skip
+        "Type": "Sender" if failure.status < 500 else "Receiver",
+        "Code": failure.code,
+        "Message": failure.message,
+    }
     return _xml_response("ErrorResponse", {"Error": details, "RequestId": request_id}, failure.status)
 
 

@@ -101,16 +101,23 @@ async def list_versions(call: S3Call) -> Response:
         versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
         page = _VersionPage(versions, found.prefixes, None if found.last_key is None else _Cursor(found.last_key))
     grants = await grants_for_metadata(call)
-    return xml_response("ListVersionsResult", {
-        "Name": call.bucket, "Prefix": encoder.encode(prefix), "KeyMarker": encoder.encode(marker),
-        "VersionIdMarker": query.get_text("version-id-marker"), "MaxKeys": limit,
-        "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": page.next_cursor is not None,
-        "EncodingType": encoder.encoding or None,
-        "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
-        "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
-        IN_SEQUENCE: RawXml("".join(_version_xml(call, one, encoder, grants) for one in page.versions)),
-        "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
-    })  # fmt: skip
+    return xml_response(
+        "ListVersionsResult",
+        {
+            "Name": call.bucket,
+            "Prefix": encoder.encode(prefix),
+            "KeyMarker": encoder.encode(marker),
+            "VersionIdMarker": query.get_text("version-id-marker"),
+            "MaxKeys": limit,
+            "Delimiter": encoder.encode(delimiter) or None,
+            "IsTruncated": page.next_cursor is not None,
+            "EncodingType": encoder.encoding or None,
+            "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
+            "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
+            IN_SEQUENCE: RawXml("".join(_version_xml(call, one, encoder, grants) for one in page.versions)),
+            "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
+        },
+    )
 
 
 def _version_xml(call: S3Call, version: _ListedVersion, encoder: KeyEncoder, grants: list[Grant]) -> str:

@@ -74,10 +74,14 @@ async def put_body(
                     spool.close()
                     return await put_buffered(call, _with_checksums(data, content, content_type, metadata), condition)
         return await write_object_from_stream(
-            call, spool.drain_before(pieces), size,
-            lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
+            call,
+            spool.drain_before(pieces),
+            size,
+            lambda: (attributes.build_checksums(content.md5, content.checksum), content.length),
+            content_type,
+            metadata,
             condition,
-        )  # fmt: skip
+        )
 
 
 async def _try_receive_whole(spool: Spool, pieces: AsyncIterator[bytes], size: int, memory: Reservation) -> bool:
@@ -132,9 +136,14 @@ async def _put_key(call: S3Call, new: BufferedObject, condition: WriteCondition,
 
 
 async def write_object_from_stream(
-    call: S3Call, pieces: AsyncIterator[bytes], size: int | None, get_totals: Callable[[], tuple[Checksums, int]],
-    content_type: str, metadata: Mapping[str, str], condition: WriteCondition,
-) -> WriteResult:  # fmt: skip
+    call: S3Call,
+    pieces: AsyncIterator[bytes],
+    size: int | None,
+    get_totals: Callable[[], tuple[Checksums, int]],
+    content_type: str,
+    metadata: Mapping[str, str],
+    condition: WriteCondition,
+) -> WriteResult:
     """Store an object from a single-use stream. After its end, ``get_totals()`` returns its checksums and size."""
     async with call.store.private_uploads() as uploads:
         name = uploads.add()

@@ -45,9 +45,13 @@ _USER_META_BYTES_MAX: Final = 2048
 _HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
 _CONTROL_CHARACTER_PATTERN: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _STORED_HEADERS: Final = (
-    "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires",
+    "Cache-Control",
+    "Content-Disposition",
+    "Content-Encoding",
+    "Content-Language",
+    "Expires",
     "x-amz-website-redirect-location",
-)  # fmt: skip
+)
 _STORED_HEADER_KEYS: Final = tuple((name, _KEY_PREFIX + name.lower()) for name in _STORED_HEADERS)
 DEFAULT_CONTENT_TYPE: Final = "binary/octet-stream"
 

@@ -11,11 +11,17 @@ from raftfs.interfaces.s3.protocol.xml import CLOSED, TEXT, UNSUPPORTED, Schema
 _TAG_SET_SCHEMA: Final[Schema] = {"Tag*": {"Key": TEXT, "Value": TEXT}}
 _USER_SCHEMA: Final[Schema] = {"ID": TEXT, "DisplayName": TEXT}
 _NOTIFICATION_SCHEMA: Final[Schema] = {
-    "Id": TEXT, "Event*": TEXT, "Filter": {"S3Key": {"FilterRule*": {"Name": TEXT, "Value": TEXT}}},
-}  # fmt: skip
+    "Id": TEXT,
+    "Event*": TEXT,
+    "Filter": {"S3Key": {"FilterRule*": {"Name": TEXT, "Value": TEXT}}},
+}
 _LIFECYCLE_FILTER_SCHEMA: Final[Schema] = {
-    **CLOSED, **_TAG_SET_SCHEMA, "Prefix": TEXT, "ObjectSizeGreaterThan": TEXT, "ObjectSizeLessThan": TEXT,
-}  # fmt: skip
+    **CLOSED,
+    **_TAG_SET_SCHEMA,
+    "Prefix": TEXT,
+    "ObjectSizeGreaterThan": TEXT,
+    "ObjectSizeLessThan": TEXT,
+}
 _NONCURRENT_SCHEMA: Final[Schema] = {**CLOSED, "NoncurrentDays": TEXT, "NewerNoncurrentVersions": TEXT}
 SCHEMAS: Final[Mapping[str, Schema]] = {
     "AccelerateConfiguration": {"Status": TEXT},

@@ -34,10 +34,11 @@ class BucketLifecycle:
             return {}
         key, written_ms = key.removeprefix("/"), _now_ms() if written_ms is None else written_ms
         times = [
-            (ms, rule.id) for rule in self._rules
+            (ms, rule.id)
+            for rule in self._rules
             if lifecycle_rules.matches(rule, key, size, metadata)
             and (ms := lifecycle_rules.expires_ms(rule, written_ms)) is not None
-        ]  # fmt: skip
+        ]
         if not times:
             return {}
         ms, id = min(times)

@@ -72,9 +72,10 @@ def _filter_form(rule: LifecycleRule) -> list[str]:
 def _restore_rule(sent: LifecycleRule, exact: LifecycleRule, shown: LifecycleRule) -> LifecycleRule:
     if sent.model_dump(exclude={"enabled", "s3_form"}) != shown.model_dump(exclude={"enabled", "s3_form"}):
         raise S3Error(
-            "InvalidRequest", "S3 cannot express this rule exactly, so only its status can be changed. Change it with "
+            "InvalidRequest",
+            "S3 cannot express this rule exactly, so only its status can be changed. Change it with "
             "`raftfs lifecycle set` or in the dashboard, or replace it with a rule that has another ID",
-        )  # fmt: skip
+        )
     return exact.model_copy(update={"enabled": sent.enabled})
 
 
@@ -117,11 +118,12 @@ def _parse_filter(rule: Element) -> dict[str, Any]:
         return [size for each in levels if (size := _parse_number(each, name, 0, limits.QUOTA_BYTES_MAX)) is not None]
 
     return {
-        "prefix": prefix, "tags": validate_tags(dict(tags)),
+        "prefix": prefix,
+        "tags": validate_tags(dict(tags)),
         "larger_than": max(sizes("ObjectSizeGreaterThan"), default=None),
         "smaller_than": min(sizes("ObjectSizeLessThan"), default=None),
         "s3_form": " ".join([level.name for level in levels[1:]] + (["Prefix"] if prefixes else [])),
-    }  # fmt: skip
+    }
 
 
 def _parse_actions(rule: Element, day_s: int) -> dict[str, Any]:
@@ -197,18 +199,22 @@ def rule_to_xml(exact: LifecycleRule, day_s: int) -> Value:
 
     actions: dict[str, dict[str, Value]] = {
         "Expiration": {
-            "Days": days(rule.expire_s), "ExpiredObjectDeleteMarker": rule.expire_delete_markers,
+            "Days": days(rule.expire_s),
+            "ExpiredObjectDeleteMarker": rule.expire_delete_markers,
             "Date": None if rule.expire_at_ms is None else format_time_ms(rule.expire_at_ms),
         },
         "NoncurrentVersionExpiration": {
-            "NoncurrentDays": days(rule.noncurrent_s), "NewerNoncurrentVersions": rule.noncurrent_keep or None,
+            "NoncurrentDays": days(rule.noncurrent_s),
+            "NewerNoncurrentVersions": rule.noncurrent_keep or None,
         },
         "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": days(rule.abort_uploads_s)},
-    }  # fmt: skip
+    }
     return {
-        "ID": rule.id, **_filter_to_xml(rule), "Status": "Enabled" if rule.enabled else "Disabled",
+        "ID": rule.id,
+        **_filter_to_xml(rule),
+        "Status": "Enabled" if rule.enabled else "Disabled",
         **{name: action for name, action in actions.items() if any(value is not None for value in action.values())},
-    }  # fmt: skip
+    }
 
 
 def _filter_to_xml(rule: LifecycleRule) -> dict[str, Value]:
@@ -219,8 +225,9 @@ def _filter_to_xml(rule: LifecycleRule) -> dict[str, Value]:
     conditions: dict[str, Value] = {
         "Prefix": rule.prefix if has_prefix else None,
         "Tag": [{"Key": key, "Value": value} for key, value in rule.tags.items()],
-        "ObjectSizeGreaterThan": rule.larger_than, "ObjectSizeLessThan": rule.smaller_than,
-    }  # fmt: skip
+        "ObjectSizeGreaterThan": rule.larger_than,
+        "ObjectSizeLessThan": rule.smaller_than,
+    }
     if "Filter" not in form and not others:
         return conditions
     return {"Filter": {"And": conditions} if needs_and else conditions}

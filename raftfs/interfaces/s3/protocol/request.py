@@ -38,10 +38,18 @@ SUBRESOURCES: Final = frozenset({
     "events", "lambdaArn", "replication-check", "replication-metrics", "replication-reset", "replication-reset-status",
 })  # fmt: skip
 """Query parameters that select an operation."""
-SIGV4_PARAMETERS: Final = frozenset({
-    "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",
-    PAYLOAD_HASH, SESSION_TOKEN,
-})  # fmt: skip
+SIGV4_PARAMETERS: Final = frozenset(
+    {
+        "x-amz-algorithm",
+        "x-amz-credential",
+        "x-amz-date",
+        "x-amz-expires",
+        "x-amz-signedheaders",
+        "x-amz-signature",
+        PAYLOAD_HASH,
+        SESSION_TOKEN,
+    }
+)
 _CACHED_QUERY_BYTES_MAX: Final = 1024
 """Longer queries are not cached, because even unauthenticated clients can send them."""
 _BUCKET_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")

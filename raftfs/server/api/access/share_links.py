@@ -88,11 +88,13 @@ class ShareLinkRoutes(RouteGroup):
         return await self._run_with_error_pages(request, self._authorize_and_serve)
 
     @operation(
-        "POST /s/{secret}", "Submit the password for a share link.",
-        text="The response sets a cookie that grants access to the link.", body="application/x-www-form-urlencoded",
+        "POST /s/{secret}",
+        "Submit the password for a share link.",
+        text="The response sets a cookie that grants access to the link.",
+        body="application/x-www-form-urlencoded",
         responses={303: ResponseSpec("The password is correct. Redirects to the link's page.")},
         raises=(errors.NotFound,),
-    )  # fmt: skip
+    )
     async def submit_password(self, request: Request) -> Response:
         return await self._run_with_error_pages(request, self._handle_password_form)
 

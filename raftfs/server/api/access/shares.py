@@ -99,8 +99,14 @@ class ShareRoutes(RouteGroup):
 
 def _share_json(share: Share) -> dict[str, Any]:
     return {
-        "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
-        "maker": share.creator or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
-        "password": share.password is not None, "listing": share.lists, "policy": share.policy is not None,
+        "name": share.name,
+        "path": share.path,
+        "type": "public" if share.digest is None else "link",
+        "maker": share.creator or None,
+        "created_ms": share.created_ms,
+        "expires_ms": share.expires_at_ms,
+        "password": share.password is not None,
+        "listing": share.lists,
+        "policy": share.policy is not None,
         "ancestors": ancestor_ids(share.lineage),
-    }  # fmt: skip
+    }

@@ -96,9 +96,15 @@ class SignInRoutes(RouteGroup):
         headers=(),
         responses={201: ResponseSpec("The session exists.", TokenEntry)},
         raises=(
-            *_FLOW_ERRORS, InvalidJwt, JwtExpired, AuthorizationPending, NoBinding, AlreadyExists, UpgradeUnfinished,
+            *_FLOW_ERRORS,
+            InvalidJwt,
+            JwtExpired,
+            AuthorizationPending,
+            NoBinding,
+            AlreadyExists,
+            UpgradeUnfinished,
         ),
-    )  # fmt: skip
+    )
     async def sign_in(self, request: Request, write: WriteOptions, body: SignInRequest) -> Response:
         request.subject = (body.provider or "JWT")[: limits.QUOTED_CLAIM_CHARACTERS_MAX]
         if parse_lease_claim(request) is not None:  # a rejection would reveal the lease's holder
@@ -142,6 +148,10 @@ class SignInRoutes(RouteGroup):
 
 def _provider_json(config: ProviderConfig) -> dict[str, Any]:
     return {
-        "name": config.name, "title": config.title or config.name, "issuer": config.issuer,
-        "client_id": config.client_id, "scopes": config.scopes, "audiences": config.audiences,
-    }  # fmt: skip
+        "name": config.name,
+        "title": config.title or config.name,
+        "issuer": config.issuer,
+        "client_id": config.client_id,
+        "scopes": config.scopes,
+        "audiences": config.audiences,
+    }

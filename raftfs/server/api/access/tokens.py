@@ -211,11 +211,15 @@ class TokenRoutes(RouteGroup):
 
 def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] | None = None) -> dict[str, Any]:
     found: dict[str, Any] = {
-        "name": token.name, "type": "certificate" if token.digest is None else "token",
-        "grants": grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
-        "requests_per_s": token.requests_per_s, "s3": reader.s3_secret(token.name) is not None,
+        "name": token.name,
+        "type": "certificate" if token.digest is None else "token",
+        "grants": grants_json(token.grants),
+        "created_ms": token.created_ms,
+        "expires_ms": token.expires_at_ms,
+        "requests_per_s": token.requests_per_s,
+        "s3": reader.s3_secret(token.name) is not None,
         "last_used_ms": last_use_ms(reader, token.id, unrecorded_uses or {}),
-    }  # fmt: skip
+    }
     if token.creator is not None:
         found["created_by"] = person_id(token.creator)
     if token.person is not None and not token.is_session:

@@ -29,27 +29,37 @@ _Sections: TypeAlias = dict[str, list[Any]]
 
 class BackupRoutes(RouteGroup):
     @operation(
-        "GET /v1/backups", "List the latest backup of each destination.", text="Requires the `admin` role on `/`.",
-        responses={200: ResponseSpec("The reported backups.", BackupReportList)}, raises=(UpgradeUnfinished,),
-    )  # fmt: skip
+        "GET /v1/backups",
+        "List the latest backup of each destination.",
+        text="Requires the `admin` role on `/`.",
+        responses={200: ResponseSpec("The reported backups.", BackupReportList)},
+        raises=(UpgradeUnfinished,),
+    )
     async def list(self, request: Request) -> Response:
         await self.service.context.consensus.barrier(timeout_s=request.remaining_s())
         self.service.proposer.require_data_format(Since.BACKUP_REPORTS)
         now_ms = self.service.access.lease_time_ms()
         backups = [
             {
-                "destination": one.destination, "revision": one.revision, "files": one.files, "bytes": one.size,
-                "started_ms": one.started_ms, "age_s": max(0, now_ms - one.started_ms) / 1000,
+                "destination": one.destination,
+                "revision": one.revision,
+                "files": one.files,
+                "bytes": one.size,
+                "started_ms": one.started_ms,
+                "age_s": max(0, now_ms - one.started_ms) / 1000,
             }
             for one in self.service.reader.run_query(load_backup_reports)
-        ]  # fmt: skip
+        ]
         return json_response({"backups": backups})
 
     @json_write_endpoint(
-        "POST /v1/backups", "Report a complete backup, as `raftfs backup create` does.",
+        "POST /v1/backups",
+        "Report a complete backup, as `raftfs backup create` does.",
         text="Requires `reader:/`, which a backup needs anyway. Replaces the previous report for the destination.",
-        body=BackupRequest, responses={204: ResponseSpec("The report was recorded.")}, raises=(UpgradeUnfinished,),
-    )  # fmt: skip
+        body=BackupRequest,
+        responses={204: ResponseSpec("The report was recorded.")},
+        raises=(UpgradeUnfinished,),
+    )
     async def report(self, request: Request, write: WriteOptions, body: BackupRequest) -> Response:
         command = command_from(ReportBackup, body, size=body.bytes)
         await self.service.proposer.write(command, write)

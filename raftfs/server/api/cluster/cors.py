@@ -12,9 +12,10 @@ from raftfs.server.state.commands import SetCorsOrigins
 
 class CorsRoutes(RouteGroup):
     @operation(
-        "GET /v1/cluster/cors", "Get the allowed CORS origins.",
+        "GET /v1/cluster/cors",
+        "Get the allowed CORS origins.",
         responses={200: ResponseSpec("The origins; none if the default is off.", CorsOrigins)},
-    )  # fmt: skip
+    )
     async def get(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response({"origins": self.service.reader.cors_origins()})

@@ -13,21 +13,29 @@ from raftfs.server.service import WriteOptions
 
 class MemberRoutes(RouteGroup):
     @json_write_endpoint(
-        "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
-        body=MemberRequest, raises=(Conflict,),
-        responses={201: ResponseSpec("The member was added.", Member),
-            200: ResponseSpec("The member already exists.", Member)},
-    )  # fmt: skip
+        "POST /v1/cluster/members",
+        "Add a member, which becomes a voter once it has caught up.",
+        headers=(),
+        body=MemberRequest,
+        raises=(Conflict,),
+        responses={
+            201: ResponseSpec("The member was added.", Member),
+            200: ResponseSpec("The member already exists.", Member),
+        },
+    )
     async def add(self, request: Request, write: WriteOptions, body: MemberRequest) -> Response:
         request.subject = body.id
         new = await self.service.members.add(body.id, body.peer, body.url, timeout_s=request.remaining_s())
         return await self._member_response(body.id, status=201 if new else 200)
 
     @json_write_endpoint(
-        "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
+        "DELETE /v1/cluster/members/{id}",
+        "Remove a member.",
+        headers=(),
         query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
-        responses={204: ResponseSpec("The member was removed.")}, raises=(NotFound, Conflict),
-    )  # fmt: skip
+        responses={204: ResponseSpec("The member was removed.")},
+        raises=(NotFound, Conflict),
+    )
     async def remove(self, request: Request, write: WriteOptions) -> Response:
         force, uuid = request.query.get("force"), request.query.get("uuid")
         await self.service.members.remove(request.path, uuid=uuid, force=force, timeout_s=request.remaining_s())
@@ -44,9 +52,13 @@ class MemberRoutes(RouteGroup):
     )
     async def replace(self, request: Request, write: WriteOptions, body: MoveMemberRequest) -> Response:
         await self.service.members.replace(
-            request.path, body.peer, body.url, uuid=body.uuid, force=request.query.get("force"),
+            request.path,
+            body.peer,
+            body.url,
+            uuid=body.uuid,
+            force=request.query.get("force"),
             timeout_s=request.remaining_s(),
-        )  # fmt: skip
+        )
         return await self._member_response(request.path, status=200)
 
     @json_write_endpoint(
@@ -64,9 +76,13 @@ class MemberRoutes(RouteGroup):
         return await self._member_response(request.path, status=200)
 
     @json_write_endpoint(
-        "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
-        responses={200: ResponseSpec("The new leader.", NewLeader)}, raises=(NotFound, Conflict),
-    )  # fmt: skip
+        "POST /v1/cluster/leader",
+        "Transfer leadership to another member.",
+        headers=(),
+        body=TransferRequest,
+        responses={200: ResponseSpec("The new leader.", NewLeader)},
+        raises=(NotFound, Conflict),
+    )
     async def transfer_leadership(self, request: Request, write: WriteOptions, body: TransferRequest) -> Response:
         request.subject = body.to or ""
         await self.service.members.transfer_leadership(body.to, timeout_s=request.remaining_s())

@@ -62,37 +62,46 @@ class StandbyRoutes(RouteGroup):
             stored = _filter_readable_paths(reader.standby_marker())
             lags = [
                 {
-                    "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
+                    "source": one.source,
+                    "target": one.target,
+                    "age_s": max(0, now_ms - one.time_ms) / 1000,
                     "lag": {
-                        "seconds": one.lag.ms / 1000, "revisions": one.lag.revisions, "bytes": one.lag.size,
-                        "is_diverged": one.lag.is_diverged, "failed_files": one.lag.failed_files,
+                        "seconds": one.lag.ms / 1000,
+                        "revisions": one.lag.revisions,
+                        "bytes": one.lag.size,
+                        "is_diverged": one.lag.is_diverged,
+                        "failed_files": one.lag.failed_files,
                     },
                 }
                 for one in (reader.lag_reports() if has_role("reader", ROOT) else ())
-            ]  # fmt: skip
+            ]
             copied = reader.replicated_objects() if has_role("admin", ROOT) else ReplicatedObjects()
             failures = reader.failed_replication_paths()
-            return json_response({
-                "cluster_id": self.service.cluster.cluster_id,
-                "identity": reader.cluster_identity(),
-                "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
-                "version": 0 if stored is None else stored.version,
-                "shown": reader.revision() if stored is None else stored.local_revision,
-                "newest": reader.newest_revision(),
-                "is_hidden": reader.is_visible_revision_pinned(),
-                "is_read_only": stored is not None and reader.are_standby_paths_read_only(),
-                "copied": msgspec.structs.asdict(copied),
-                "lags": lags,
-                "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader",
-                    one.path)],
-                **_progress_fields(reader),
-            })  # fmt: skip
+            return json_response(
+                {
+                    "cluster_id": self.service.cluster.cluster_id,
+                    "identity": reader.cluster_identity(),
+                    "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
+                    "version": 0 if stored is None else stored.version,
+                    "shown": reader.revision() if stored is None else stored.local_revision,
+                    "newest": reader.newest_revision(),
+                    "is_hidden": reader.is_visible_revision_pinned(),
+                    "is_read_only": stored is not None and reader.are_standby_paths_read_only(),
+                    "copied": msgspec.structs.asdict(copied),
+                    "lags": lags,
+                    "failures": failures
+                    and [msgspec.structs.asdict(one) for one in failures if has_role("reader", one.path)],
+                    **_progress_fields(reader),
+                }
+            )
 
     @json_write_endpoint(
-        "POST /v1/follow/lag", "Report a target's replication lag, for metrics and the dashboard.",
+        "POST /v1/follow/lag",
+        "Report a target's replication lag, for metrics and the dashboard.",
         text="Requires `reader:/`, which a replicator has on the source cluster.",
-        body=shapes.LagRequest, responses={204: ResponseSpec("The report was recorded.")},
-    )  # fmt: skip
+        body=shapes.LagRequest,
+        responses={204: ResponseSpec("The report was recorded.")},
+    )
     async def report_lag(self, request: Request, write: WriteOptions, body: shapes.LagRequest) -> Response:
         lag = None
         if (sent := body.lag) is not None:

@@ -46,18 +46,21 @@ class ClusterRoutes(RouteGroup):
         metrics.registry.register(self._node_metrics)
 
     @operation(
-        "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
-        responses={200: ResponseSpec("The cluster status, as seen by the responding node.", models.ClusterStatus,
-            (REVISION,))},
-    )  # fmt: skip
+        "GET /v1/cluster",
+        "Get the cluster status: members, leader, quorum and each member's replication progress.",
+        responses={
+            200: ResponseSpec("The cluster status, as seen by the responding node.", models.ClusterStatus, (REVISION,))
+        },
+    )
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status(with_readers=has_role("reader", ROOT))
         return json_response(status, headers={header_names.REVISION: str(status.revision)})
 
     @operation(
-        "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
+        "GET /v1/cluster/leader",
+        "Get the leader known to this node, without contacting other members.",
         responses={200: ResponseSpec("The leader and the members known to this node.", models.LeaderStatus)},
-    )  # fmt: skip
+    )
     async def leader(self, request: Request) -> Response:
         cluster = self.service.cluster
         body = {
@@ -71,9 +74,10 @@ class ClusterRoutes(RouteGroup):
         return json_response(body)
 
     @operation(
-        "GET /v1/cluster/members", "List the cluster members.",
+        "GET /v1/cluster/members",
+        "List the cluster members.",
         responses={200: ResponseSpec("The list of members.", models.MemberList, (REVISION,))},
-    )  # fmt: skip
+    )
     async def members(self, request: Request) -> Response:
         status = await self.service.cluster.status()
         return json_response({"members": status.members}, headers={header_names.REVISION: str(status.revision)})

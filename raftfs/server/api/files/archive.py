@@ -95,10 +95,14 @@ async def archive_response(
         )
     base = paths.split(path)[0] if names is None else path
     title = f"{paths.split(path)[1] or 'files'}.zip"
-    response = Response(content_type=_ZIP_MEDIA_TYPE, headers={
-        "Content-Disposition": content_disposition(title),
-        "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
-    })  # fmt: skip
+    response = Response(
+        content_type=_ZIP_MEDIA_TYPE,
+        headers={
+            "Content-Disposition": content_disposition(title),
+            "X-Content-Type-Options": "nosniff",
+            "Cache-Control": "no-store",
+        },
+    )
     add_freshness_headers(response.headers, info)
     if not is_head:
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()

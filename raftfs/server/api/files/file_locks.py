@@ -24,14 +24,15 @@ class FileLockRoutes(RouteGroup):
     """Routes for the advisory locks behind a mount's POSIX locks. Each lock is released with its lease."""
 
     @operation(
-        "GET /v1/locks", "List the locks on a file.",
+        "GET /v1/locks",
+        "List the locks on a file.",
         query=(
             Parameter("path", "The path of the file.", PATH_SCHEMA | {"minLength": 1}, required=True),
             Parameter("inode", "The file's inode number, as in `POST /v1/locks`.", int_schema()),
             Parameter("revision", "With `inode`, a revision at which the file had the given path.", int_schema()),
         ),
         responses={200: ResponseSpec("The locks, sorted by position in the file.", LockList)},
-    )  # fmt: skip
+    )
     async def list(self, request: Request) -> Response:
         if not (path := request.query.get("path")):
             raise InvalidRequest("query parameter 'path' is required")
@@ -87,17 +88,23 @@ class FileLockRoutes(RouteGroup):
         if not name or token is None:
             raise InvalidRequest("query parameters 'lease' and 'token' are required")
         found = await self.service.locking.list_delegations(Claim(normalize(name), token), request.remaining_s())
-        return json_response({"delegations": [
-            {"path": one.path, "number": one.number, "recalled": is_recalled}
-            | ({} if one.inode is None else {"inode": one.inode})
-            for one, is_recalled in found
-        ]})  # fmt: skip
+        return json_response(
+            {
+                "delegations": [
+                    {"path": one.path, "number": one.number, "recalled": is_recalled}
+                    | ({} if one.inode is None else {"inode": one.inode})
+                    for one, is_recalled in found
+                ]
+            }
+        )
 
     @json_write_endpoint(
-        "POST /v1/delegations/return", "Return a delegation, together with the locks that were granted under it.",
-        body=DelegationReturn, responses={204: ResponseSpec("The lease no longer holds the delegation.")},
+        "POST /v1/delegations/return",
+        "Return a delegation, together with the locks that were granted under it.",
+        body=DelegationReturn,
+        responses={204: ResponseSpec("The lease no longer holds the delegation.")},
         raises=(LeaseLost,),
-    )  # fmt: skip
+    )
     async def return_delegation(self, request: Request, write: WriteOptions, body: DelegationReturn) -> Response:
         locks = [DelegatedLock(one.owner, one.type == "write", one.start, one.stop) for one in body.locks or ()]
         command = command_from(

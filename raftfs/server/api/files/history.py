@@ -202,22 +202,26 @@ class HistoryRoutes(RouteGroup):
         return Response(status=204)
 
     @operation(
-        "GET /v1/snapshots", "List the snapshots.",
-        responses={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.",
-            models.SnapshotList)},
-    )  # fmt: skip
+        "GET /v1/snapshots",
+        "List the snapshots.",
+        responses={
+            200: ResponseSpec("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)
+        },
+    )
     async def list_snapshots(self, request: Request) -> Response:
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
         return json_response({"snapshots": [_snapshot_json(one) for one in found]})
 
     @json_write_endpoint(
-        "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
-        body=models.SnapshotRequest, raises=(AlreadyExists, Pruned, ObjectLocked),
+        "POST /v1/snapshots",
+        "Create a snapshot of the whole file tree, at the current or an earlier revision.",
+        body=models.SnapshotRequest,
+        raises=(AlreadyExists, Pruned, ObjectLocked),
         responses={
             201: ResponseSpec("The snapshot was created.", models.SnapshotEntry),
             200: ResponseSpec("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
         },
-    )  # fmt: skip
+    )
     async def create_snapshot(self, request: Request, write: WriteOptions, body: models.SnapshotRequest) -> Response:
         expires_ms = None if body.expires_s is None else max(1, round(body.expires_s * 1000))
         command = command_from(SnapshotCreate, body, name=_check_snapshot_name(body.name), expires_ms=expires_ms)
@@ -226,17 +230,20 @@ class HistoryRoutes(RouteGroup):
         return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
 
     @json_write_endpoint(
-        "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
-        responses={204: ResponseSpec("The snapshot was deleted.")}, raises=(SnapshotNotFound, ObjectLocked),
-    )  # fmt: skip
+        "DELETE /v1/snapshots/{name}",
+        "Delete a snapshot.",
+        responses={204: ResponseSpec("The snapshot was deleted.")},
+        raises=(SnapshotNotFound, ObjectLocked),
+    )
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(SnapshotDelete(_check_snapshot_name(request.path)), write)
         return Response(status=204)
 
     @operation(
-        "GET /v1/cluster/settings", "Get the cluster settings, which control retention and scheduled snapshots.",
+        "GET /v1/cluster/settings",
+        "Get the cluster settings, which control retention and scheduled snapshots.",
         responses={200: ResponseSpec("The current settings.", models.Settings)},
-    )  # fmt: skip
+    )
     async def settings(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response(self.service.reader.settings())
@@ -290,6 +297,10 @@ def _removal_json(one: Removal, authors: VisibleAuthors) -> dict[str, Any]:
 
 def _snapshot_json(one: Snapshot) -> dict[str, Any]:
     return {
-        "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms,
-        "locked": one.is_locked, "scheduled": one.is_scheduled,
-    }  # fmt: skip
+        "name": one.name,
+        "revision": one.revision,
+        "created_ms": one.created_ms,
+        "expires_ms": one.expires_at_ms,
+        "locked": one.is_locked,
+        "scheduled": one.is_scheduled,
+    }

@@ -50,9 +50,12 @@ class LeaseRoutes(RouteGroup):
         return json_response({"leases": [_lease_json(one) for one in leases]})
 
     @json_write_endpoint(
-        "POST /v1/leases", "Acquire a lease, if no one else holds it.",
-        body=LeaseRequest, responses={201: ResponseSpec("The lease was acquired.", LeaseEntry)}, raises=(LeaseHeld,),
-    )  # fmt: skip
+        "POST /v1/leases",
+        "Acquire a lease, if no one else holds it.",
+        body=LeaseRequest,
+        responses={201: ResponseSpec("The lease was acquired.", LeaseEntry)},
+        raises=(LeaseHeld,),
+    )
     async def acquire(self, request: Request, write: WriteOptions, body: LeaseRequest) -> Response:
         command = command_from(LeaseAcquire, body, name=normalize(body.name), ttl_ms=round(body.ttl_s * 1000))
         if body.if_no_waiters:
@@ -63,9 +66,12 @@ class LeaseRoutes(RouteGroup):
         return json_response(_lease_json(result.lease), status=201)
 
     @json_write_endpoint(
-        "PATCH /v1/leases/{name}", "Renew a lease.",
-        body=LeaseRenewal, responses={200: ResponseSpec("The lease was renewed.", LeaseEntry)}, raises=(LeaseLost,),
-    )  # fmt: skip
+        "PATCH /v1/leases/{name}",
+        "Renew a lease.",
+        body=LeaseRenewal,
+        responses={200: ResponseSpec("The lease was renewed.", LeaseEntry)},
+        raises=(LeaseLost,),
+    )
     async def renew(self, request: Request, write: WriteOptions, body: LeaseRenewal) -> Response:
         command = command_from(LeaseRenew, body, name=normalize(request.path), ttl_ms=round(body.ttl_s * 1000))
         result = await self.service.proposer.write(command, write)
@@ -132,6 +138,9 @@ def _waiter_id(request: Request) -> str:
 def _lease_json(lease: Lease | None) -> dict[str, Any]:
     assert lease is not None, "the state machine answers what takes a lease with it"
     return {
-        "name": lease.name, "token": lease.token, "holder": lease.holder,
-        "acquired_ms": lease.acquired_ms, "expires_ms": lease.expires_at_ms,
-    }  # fmt: skip
+        "name": lease.name,
+        "token": lease.token,
+        "holder": lease.holder,
+        "acquired_ms": lease.acquired_ms,
+        "expires_ms": lease.expires_at_ms,
+    }

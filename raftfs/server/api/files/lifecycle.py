@@ -31,18 +31,22 @@ _RULES_RESPONSE = ResponseSpec("The directory's lifecycle rules and their status
 
 class LifecycleRoutes(RouteGroup):
     @operation(
-        "GET /v1/lifecycle", "List the lifecycle rules of the directories that you are permitted to read.",
+        "GET /v1/lifecycle",
+        "List the lifecycle rules of the directories that you are permitted to read.",
         query=(*FRESHNESS_QUERY, Parameter("after", "The `next` value from the previous page.")),
         responses={200: ResponseSpec("One page of directories, sorted by path.", models.LifecycleList)},
-    )  # fmt: skip
+    )
     async def list(self, request: Request) -> Response:
         get = partial(read_lifecycle_page, request.query.get("after") or "", self._now_ms())
         return json_response((await self.service.files.query(None, parse_read_options(request), get))[0])
 
     @operation(
-        "GET /v1/lifecycle/{path}", "Get the lifecycle rules of a directory.", query=FRESHNESS_QUERY,
-        responses={200: _RULES_RESPONSE}, raises=(NotFound, NotADirectory),
-    )  # fmt: skip
+        "GET /v1/lifecycle/{path}",
+        "Get the lifecycle rules of a directory.",
+        query=FRESHNESS_QUERY,
+        responses={200: _RULES_RESPONSE},
+        raises=(NotFound, NotADirectory),
+    )
     async def get(self, request: Request) -> Response:
         require_history_access()
         path = normalize(request.path)
@@ -52,9 +56,12 @@ class LifecycleRoutes(RouteGroup):
         return json_response(found)
 
     @json_write_endpoint(
-        "PUT /v1/lifecycle/{path}", "Replace all lifecycle rules of a directory.", body=models.LifecycleRequest,
-        responses={200: _RULES_RESPONSE}, raises=(NotFound, NotADirectory, PreconditionFailed, UpgradeUnfinished),
-    )  # fmt: skip
+        "PUT /v1/lifecycle/{path}",
+        "Replace all lifecycle rules of a directory.",
+        body=models.LifecycleRequest,
+        responses={200: _RULES_RESPONSE},
+        raises=(NotFound, NotADirectory, PreconditionFailed, UpgradeUnfinished),
+    )
     async def put(self, request: Request, write: WriteOptions, body: models.LifecycleRequest) -> Response:
         command = command_from(SetLifecycle, body, path=normalize(request.path), rules=_to_records(body.rules))
         await self.service.proposer.write(command, write)
@@ -74,10 +81,12 @@ class LifecycleRoutes(RouteGroup):
         return json_response(_read_lifecycle(command.path, self._now_ms(), self.service.reader))
 
     @json_write_endpoint(
-        "POST /v1/lifecycle/{path}", "Count what lifecycle rules would delete now, without setting them.",
-        body=models.LifecyclePreviewRequest, raises=(NotFound, NotADirectory, UpgradeUnfinished),
+        "POST /v1/lifecycle/{path}",
+        "Count what lifecycle rules would delete now, without setting them.",
+        body=models.LifecyclePreviewRequest,
+        raises=(NotFound, NotADirectory, UpgradeUnfinished),
         responses={200: ResponseSpec("The counts for one page of the directory's files.", models.LifecyclePreview)},
-    )  # fmt: skip
+    )
     async def preview(self, request: Request, write: WriteOptions, body: models.LifecyclePreviewRequest) -> Response:
         path, rules, now_ms = normalize(request.path), _to_records(body.rules), self._now_ms()
 
@@ -86,9 +95,13 @@ class LifecycleRoutes(RouteGroup):
             page = reader.run_query(scan_proposed_rules, path, rules, body.after, now_ms)
             examples = sorted({*(one.path for one in page.files), *page.histories})[: limits.LIFECYCLE_EXAMPLES_MAX]
             return models.LifecyclePreview(
-                files=len(page.files), file_bytes=page.file_bytes, versions=page.versions,
-                version_bytes=page.version_bytes, examples=examples, next=page.next,
-            )  # fmt: skip
+                files=len(page.files),
+                file_bytes=page.file_bytes,
+                versions=page.versions,
+                version_bytes=page.version_bytes,
+                examples=examples,
+                next=page.next,
+            )
 
         self.service.proposer.require_data_format(Since.LIFECYCLE)
         found, _ = await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), scan, needed="list")
@@ -117,9 +130,13 @@ def _read_lifecycle(path: str, now_ms: int, reader: Reader) -> models.Lifecycle:
     if found.totals is not None and found.passed_ms is not None:
         last_pass = models.LifecyclePass(finished_ms=found.passed_ms, **msgspec.structs.asdict(found.totals))
     return models.Lifecycle(
-        path=path, version=found.version, last_pass=last_pass, overdue_s=max(0, now_ms - found.late_ms) // 1000,
-        rules=[models.LifecycleRule(**msgspec.structs.asdict(rule)) for rule in found.rules], paused=found.is_paused,
-    )  # fmt: skip
+        path=path,
+        version=found.version,
+        last_pass=last_pass,
+        overdue_s=max(0, now_ms - found.late_ms) // 1000,
+        rules=[models.LifecycleRule(**msgspec.structs.asdict(rule)) for rule in found.rules],
+        paused=found.is_paused,
+    )
 
 
 def read_lifecycle_page(after: str, now_ms: int, reader: Reader) -> models.LifecycleList:

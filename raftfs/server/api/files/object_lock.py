@@ -28,14 +28,15 @@ _VERSION_ERRORS: Final = (errors.NotFound, errors.IsADirectory, errors.ObjectLoc
 
 class ObjectLockRoutes(RouteGroup):
     @operation(
-        "GET /v1/object-lock", "List the directories in which object lock is enabled.",
+        "GET /v1/object-lock",
+        "List the directories in which object lock is enabled.",
         text="The list omits directories in which you are not permitted to read anything.",
         query=(
             *FRESHNESS_QUERY,
             Parameter("path", "List only the directory whose configuration covers this path.", PATH_SCHEMA),
         ),
         responses={200: ResponseSpec("The directories, sorted by path.", shapes.ObjectLockConfigList)},
-    )  # fmt: skip
+    )
     async def list_configurations(self, request: Request) -> Response:
         path = paths.normalize(request.query.get("path")) if "path" in request.query else None
 
@@ -53,28 +54,32 @@ class ObjectLockRoutes(RouteGroup):
         return (await self.service.files.query(path, parse_read_options(request), read, needed=needed))[0]
 
     @json_write_endpoint(
-        "PUT /v1/object-lock/{path}", "Enable object lock for a directory, and set its default retention.",
+        "PUT /v1/object-lock/{path}",
+        "Enable object lock for a directory, and set its default retention.",
         text="Requires the `admin` role for the directory. Object lock cannot be disabled again. Existing versions are "
         "not affected.",
         body=shapes.ObjectLockConfigRequest,
         responses={200: ResponseSpec("The new configuration.", shapes.ObjectLockConfig)},
         raises=(errors.NotFound, errors.NotADirectory, errors.UpgradeUnfinished),
-    )  # fmt: skip
+    )
     async def configure(self, request: Request, write: WriteOptions, body: shapes.ObjectLockConfigRequest) -> Response:
         command = object_lock_configuration_command(request.path, body)
         await self.service.proposer.write(command, write)
         return json_response(object_lock_configuration_json(ObjectLockConfiguration(command.path, command.default)))
 
     @operation(
-        "GET /v1/retention", "List the versions that have a retention or a legal hold.",
+        "GET /v1/retention",
+        "List the versions that have a retention or a legal hold.",
         text="The list includes versions of deleted files. A page can be short, or even empty, and still be followed "
         "by another page; check `next`.",
         query=(
-            *FRESHNESS_QUERY, LIMIT, CURSOR,
+            *FRESHNESS_QUERY,
+            LIMIT,
+            CURSOR,
             Parameter("path", "List only versions at or below this path.", PATH_SCHEMA | {"default": "/"}),
         ),
         responses={200: ResponseSpec("One page of locked versions.", shapes.LockedVersionList)},
-    )  # fmt: skip
+    )
     async def list_locked_versions(self, request: Request) -> Response:
         path = paths.normalize(request.query.get("path") or paths.ROOT)
         limit, cursor = request.query.get("limit"), request.query.get("cursor")
@@ -86,11 +91,13 @@ class ObjectLockRoutes(RouteGroup):
         return (await self.service.files.query(path, parse_read_options(request), read, needed="list,get-retention"))[0]
 
     @json_write_endpoint(
-        "POST /v1/retention", "Set, extend or remove the retention of a version.",
-        text="A retention in compliance mode can only be extended.", body=shapes.RetentionRequest,
+        "POST /v1/retention",
+        "Set, extend or remove the retention of a version.",
+        text="A retention in compliance mode can only be extended.",
+        body=shapes.RetentionRequest,
         responses={204: ResponseSpec("The version has the requested retention.")},
         raises=(*_VERSION_ERRORS, errors.ObjectLocked),
-    )  # fmt: skip
+    )
     async def set_retention(self, request: Request, write: WriteOptions, body: shapes.RetentionRequest) -> Response:
         retention = to_retention(body.mode, body.retain_until_ms)
         command = command_from(
@@ -100,9 +107,12 @@ class ObjectLockRoutes(RouteGroup):
         return Response(status=204)
 
     @json_write_endpoint(
-        "POST /v1/legal-hold", "Place or remove the legal hold on a version.", body=shapes.LegalHoldRequest,
-        responses={204: ResponseSpec("The legal hold was placed or removed.")}, raises=_VERSION_ERRORS,
-    )  # fmt: skip
+        "POST /v1/legal-hold",
+        "Place or remove the legal hold on a version.",
+        body=shapes.LegalHoldRequest,
+        responses={204: ResponseSpec("The legal hold was placed or removed.")},
+        raises=_VERSION_ERRORS,
+    )
     async def set_legal_hold(self, request: Request, write: WriteOptions, body: shapes.LegalHoldRequest) -> Response:
         command = command_from(SetLegalHold, body, path=paths.normalize(body.path), revision=body.revision)
         await self.service.proposer.write(command, write)
@@ -130,6 +140,10 @@ def object_lock_configuration_json(one: ObjectLockConfiguration) -> dict[str, An
 def _locked_version_json(one: LockedVersion) -> dict[str, Any]:
     stat, lock = one.stat, object_lock_json(one.lock)
     return {
-        "path": stat.path, "revision": stat.revision, "at": one.at, "size": stat.size, "modified_ms": stat.modified_ms,
+        "path": stat.path,
+        "revision": stat.revision,
+        "at": one.at,
+        "size": stat.size,
+        "modified_ms": stat.modified_ms,
         "object_lock": lock,
-    }  # fmt: skip
+    }

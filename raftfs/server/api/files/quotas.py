@@ -27,11 +27,12 @@ class QuotaRoutes(RouteGroup):
     """Routes for quotas. Setting one requires admin on the parent, so a directory's own admins cannot lift it."""
 
     @operation(
-        "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
+        "GET /v1/quotas",
+        "List the quotas of the directories that you are permitted to read.",
         text="A page can be short, or even empty, and still be followed by another page; check `next`.",
         query=(*FRESHNESS_QUERY, LIMIT, Parameter("after", "The `next` value from the previous page.", PATH_SCHEMA)),
         responses={200: ResponseSpec("One page of quotas, sorted by path.", models.QuotaList)},
-    )  # fmt: skip
+    )
     async def list(self, request: Request) -> Response:
         after, limit = request.query.get("after"), request.query.get("limit")
         last = normalize(after) if after else ""
@@ -43,9 +44,12 @@ class QuotaRoutes(RouteGroup):
         return json_response({"quotas": [quota_json(one) for one in found], "next": next_after})
 
     @operation(
-        "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS_QUERY,
-        responses={200: _QUOTA_RESPONSE}, raises=(NotFound, NotADirectory),
-    )  # fmt: skip
+        "GET /v1/quotas/{path}",
+        "Get a directory's quota and current usage.",
+        query=FRESHNESS_QUERY,
+        responses={200: _QUOTA_RESPONSE},
+        raises=(NotFound, NotADirectory),
+    )
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
         read = partial(_quota_response, path)
@@ -53,9 +57,12 @@ class QuotaRoutes(RouteGroup):
         return response
 
     @json_write_endpoint(
-        "PUT /v1/quotas/{path}", "Set the quota of a directory.",
-        body=models.QuotaRequest, responses={200: _QUOTA_RESPONSE}, raises=(NotFound, NotADirectory),
-    )  # fmt: skip
+        "PUT /v1/quotas/{path}",
+        "Set the quota of a directory.",
+        body=models.QuotaRequest,
+        responses={200: _QUOTA_RESPONSE},
+        raises=(NotFound, NotADirectory),
+    )
     async def put(self, request: Request, write: WriteOptions, body: models.QuotaRequest) -> Response:
         command = SetQuota(normalize(request.path), body.files_max, body.bytes_max)
         await self.service.proposer.write(command, write)

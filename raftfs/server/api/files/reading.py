@@ -123,17 +123,23 @@ _CONTENT_RANGE: Final = Parameter(
 
 class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD, _VERSION_ID),
-        headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
+        "GET /v1/files/{path}",
+        "Read a file.",
+        query=(*READ_QUERY, PUBLIC, FORWARD, _VERSION_ID),
+        headers=(*READ_CONDITIONS, *_RANGE_HEADERS),
+        responses={
             200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*_FILE_HEADERS, _CONTENT_RANGE)),
             304: ResponseSpec("The file has not been modified.", headers=STAT_HEADERS),
         },
         raises=(
-            *_LOOKUP_ERRORS, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
+            *_LOOKUP_ERRORS,
+            errors.IsADirectory,
+            errors.PreconditionFailed,
+            errors.RangeNotSatisfiable,
             errors.ChunkUnavailable,
         ),
-    )  # fmt: skip
+    )
     async def get_file(self, request: Request) -> Response:
         read, path = parse_read_options(request), normalize(request.path)
         if (version_id := _parse_version_id(request.query)) is not None:
@@ -183,11 +189,13 @@ class ReadRoutes(RouteGroup):
         return response
 
     @operation(
-        "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
+        "HEAD /v1/dirs/{path}",
+        "Check whether a directory exists.",
+        query=(*READ_QUERY, PUBLIC),
         headers=(WANTS_AUTHORS_HEADER,),
         responses={200: ResponseSpec("The directory exists.", headers=(*STAT_HEADERS, AUTHOR_HEADER))},
         raises=_LOOKUP_ERRORS,
-    )  # fmt: skip
+    )
     async def head_directory(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, parse_read_options(request))
         if not stat.is_directory:
@@ -252,11 +260,16 @@ class ReadRoutes(RouteGroup):
             return await self._list_keys_compactly(path, read, query, tops)
         list_page = _build_listing_reader(path, query, read.revision, tops)
         page, info = await self.service.files.query(
-            None if tops else path, read, partial(_list_with_version_ids, list_page),
-            cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
-            needed="list", loop_steps_max=0 if "glob" in query else LOOP_LISTING_STEPS_MAX,  # a pattern can be slow
-            limit=query.get("limit") or 0, tops=tops,
-        )  # fmt: skip
+            None if tops else path,
+            read,
+            partial(_list_with_version_ids, list_page),
+            cursor=None if is_share_visitor() else query.get("cursor"),
+            prefix=query.get("prefix") or "",
+            needed="list",
+            loop_steps_max=0 if "glob" in query else LOOP_LISTING_STEPS_MAX,  # a pattern can be slow
+            limit=query.get("limit") or 0,
+            tops=tops,
+        )
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))
         authors.load(self.service.reader, (one.revision for one in page.entries))
@@ -284,16 +297,18 @@ class ReadRoutes(RouteGroup):
         return response
 
     @operation(
-        "GET /v1/uploads", "List incomplete uploads.",
+        "GET /v1/uploads",
+        "List incomplete uploads.",
         text="Requires `list-uploads` on `path`. If `beginning` is as long as a generated name, `put` is enough.",
         query=(
-            *FRESHNESS_QUERY, LIMIT,
+            *FRESHNESS_QUERY,
+            LIMIT,
             Parameter("path", "List only uploads to this path or below it.", PATH_SCHEMA | {"default": "/"}),
             Parameter("beginning", "List only uploads whose names start with this prefix."),
             Parameter("after", "The `next` value from the previous page."),
         ),
         responses={200: ResponseSpec("One page of uploads.", models.UploadList)},
-    )  # fmt: skip
+    )
     async def get_uploads(self, request: Request) -> Response:
         query, path = request.query, normalize(request.query.get("path") or ROOT)
         beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
@@ -311,22 +326,31 @@ class ReadRoutes(RouteGroup):
         return json_response({"uploads": found, "next": next_after}, headers=headers)
 
     @operation(
-        "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
+        "GET /v1/export",
+        "List a path and everything below it, with the digests of each file's chunks.",
         query=(
-            *READ_QUERY, _EXPORT_LIMIT, CURSOR, SKIP_PRUNED,
+            *READ_QUERY,
+            _EXPORT_LIMIT,
+            CURSOR,
+            SKIP_PRUNED,
             Parameter("path", "The path to export.", PATH_SCHEMA | {"default": "/"}),
-            Parameter("data_since", "Include the content of small files that changed after this revision.",
-                int_schema()),
+            Parameter(
+                "data_since", "Include the content of small files that changed after this revision.", int_schema()
+            ),
         ),
         responses={200: ResponseSpec("One page of exported entries.", models.ExportPage, READ_HEADERS)},
         raises=_LOOKUP_ERRORS,
-    )  # fmt: skip
+    )
     async def get_export(self, request: Request) -> Response:
         query = request.query
         page, info = await self.service.files.export(
-            query.get("path") or ROOT, parse_read_options(request), limit=query.get("limit"),
-            cursor=query.get("cursor"), since=query.get("data_since"), placeholders=bool(query.get("skip_pruned")),
-        )  # fmt: skip
+            query.get("path") or ROOT,
+            parse_read_options(request),
+            limit=query.get("limit"),
+            cursor=query.get("cursor"),
+            since=query.get("data_since"),
+            placeholders=bool(query.get("skip_pruned")),
+        )
         return await respond_with_export(self.service, page, info)
 
     @operation(
@@ -347,10 +371,12 @@ class ReadRoutes(RouteGroup):
         path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))
         require_history_access()
         page, info = await self.service.files.query(
-            path, parse_read_options(request),
-            lambda reader: reader.export_changed_small_files(path, since,
-                reader.revision() if until is None else until),
-        )  # fmt: skip
+            path,
+            parse_read_options(request),
+            lambda reader: reader.export_changed_small_files(
+                path, since, reader.revision() if until is None else until
+            ),
+        )
         return await respond_with_export(self.service, page, info)
 
 

@@ -52,9 +52,16 @@ from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation
 
 _WRITE_ERRORS: Final = (
-    errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
-    errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded, errors.ObjectLocked,
-)  # fmt: skip
+    errors.NotFound,
+    errors.AlreadyExists,
+    errors.NotADirectory,
+    errors.IsADirectory,
+    errors.DirectoryNotEmpty,
+    errors.Conflict,
+    errors.PreconditionFailed,
+    errors.QuotaExceeded,
+    errors.ObjectLocked,
+)
 _TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.BucketNotFound, errors.UploadNotFound, errors.ObjectLockNotEnabled)
 _STORE_REVISIONS: Final = Parameter(
     STORE_REVISIONS,
@@ -362,9 +369,15 @@ def _write_or_append_command(
     if isinstance(body, shapes.WriteOperation):
         return _commit_file_command(body, size, data)
     return commands.Append(
-        normalize(body.path), size, data, offset=body.offset, if_match=body.if_match, create=body.create,
-        content_type=check_content_type(body.content_type), parents=body.parents,
-    )  # fmt: skip
+        normalize(body.path),
+        size,
+        data,
+        offset=body.offset,
+        if_match=body.if_match,
+        create=body.create,
+        content_type=check_content_type(body.content_type),
+        parents=body.parents,
+    )
 
 
 def _commit_file_command(
@@ -372,11 +385,20 @@ def _commit_file_command(
 ) -> commands.CommitFile:
     check_metadata(body.metadata)
     return commands.CommitFile(
-        normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
-        if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
-        public=bool(body.public), imported=_parse_imported(body), as_key=bool(body.as_key),
+        normalize(body.path),
+        size,
+        data,
+        content_type=check_content_type(body.content_type),
+        metadata=body.metadata,
+        if_match=body.if_match,
+        if_absent=body.if_absent,
+        parents=body.parents,
+        lock=to_object_lock(body.object_lock),
+        public=bool(body.public),
+        imported=_parse_imported(body),
+        as_key=bool(body.as_key),
         condition=etag_condition(body.if_etag),
-    )  # fmt: skip
+    )
 
 
 def _parse_compose_parts(body: shapes.ComposeRequest) -> list[ComposePart]:

@@ -25,9 +25,17 @@ from raftfs.server.state.undo.planning import UndoCursor, UndoPage, parse_undo_c
 
 _CONFLICTS: Final = (errors.PreconditionFailed, errors.AlreadyExists, errors.DirectoryNotEmpty)
 _PATH_ERRORS: Final = (
-    *_CONFLICTS, errors.NotFound, errors.IsADirectory, errors.NotADirectory, errors.ObjectLocked, errors.Pruned,
-    errors.QuotaExceeded, errors.InvalidRequest, errors.TooLarge, errors.Forbidden,
-)  # fmt: skip
+    *_CONFLICTS,
+    errors.NotFound,
+    errors.IsADirectory,
+    errors.NotADirectory,
+    errors.ObjectLocked,
+    errors.Pruned,
+    errors.QuotaExceeded,
+    errors.InvalidRequest,
+    errors.TooLarge,
+    errors.Forbidden,
+)
 """Rejections that concern one path, and must not prevent the undo of the others."""
 
 
@@ -96,11 +104,15 @@ class UndoRoutes(RouteGroup):
             if page.fallback is not None and not steps[0].operations:
                 steps, following = [], page.fallback
         steps = [*steps, *page.notices]
-        return json_response({
-            "changes": [{"path": step.path, "result": step.result, "detail": step.detail} for step in steps],
-            "next": following and serialize_cursor(following), "started": started, "revision": reader.revision(),
-            "snapshot": snapshot if self._has_snapshot(snapshot) else None,
-        })  # fmt: skip
+        return json_response(
+            {
+                "changes": [{"path": step.path, "result": step.result, "detail": step.detail} for step in steps],
+                "next": following and serialize_cursor(following),
+                "started": started,
+                "revision": reader.revision(),
+                "snapshot": snapshot if self._has_snapshot(snapshot) else None,
+            }
+        )
 
     def _has_snapshot(self, name: str) -> bool:
         return any(one.name == name for one in self.service.reader.run_query(load_snapshots))

@@ -120,9 +120,15 @@ _STAGING_PARAMETERS: Final = (
     ),
 )
 _COMMIT_ERRORS: Final = (
-    errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
-    errors.QuotaExceeded, errors.Conflict, errors.ObjectLockNotEnabled,
-)  # fmt: skip
+    errors.NotFound,
+    errors.AlreadyExists,
+    errors.IsADirectory,
+    errors.NotADirectory,
+    errors.PreconditionFailed,
+    errors.QuotaExceeded,
+    errors.Conflict,
+    errors.ObjectLockNotEnabled,
+)
 """Errors that can occur when the last byte arrives and the file is created."""
 
 
@@ -192,10 +198,17 @@ class UploadRoutes(RouteGroup):
         if must_exist and if_match is None:
             raise InvalidRequest("If-Match: * is not supported here; use If-Match with the ETag")
         plan = UploadPlan(
-            size, content_type, metadata, if_match=if_match, if_absent=parse_if_none_match_star(request.headers),
-            parents=request.query.get("parents"), ack_all=write.ack == "all", note=raw_metadata,
-            lease=parse_lease_claim(request), lock=parse_object_lock_query(request.query),
-        )  # fmt: skip
+            size,
+            content_type,
+            metadata,
+            if_match=if_match,
+            if_absent=parse_if_none_match_star(request.headers),
+            parents=request.query.get("parents"),
+            ack_all=write.ack == "all",
+            note=raw_metadata,
+            lease=parse_lease_claim(request),
+            lock=parse_object_lock_query(request.query),
+        )
 
         upload = await self.service.uploads.create(path, plan, name or make_upload_name(), write)
         # tus clients resolve the URL, and a relative one works under any URL prefix of a reverse proxy. Other clients
@@ -334,11 +347,14 @@ class UploadRoutes(RouteGroup):
         return run
 
     @json_write_endpoint(
-        "DELETE /v1/uploads/{upload}", "Abort an upload.",
-        text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_TUS_VERSION,),
+        "DELETE /v1/uploads/{upload}",
+        "Abort an upload.",
+        text="If the upload has already completed, the file is kept.",
+        query=(ACK,),
+        headers=(_TUS_VERSION,),
         responses={204: ResponseSpec("The upload was aborted, or had already completed.")},
         raises=(errors.UploadNotFound, errors.PreconditionFailed),
-    )  # fmt: skip
+    )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.uploads.abort_by_name(request.path, write)
         return Response(status=204)

@@ -157,10 +157,13 @@ class WriteRoutes(RouteGroup):
         return run
 
     @json_write_endpoint(
-        "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(IDEMPOTENCY_KEY, IF_ABSENT),
+        "PUT /v1/dirs/{path}",
+        "Create a directory.",
+        query=(ACK, PARENTS),
+        headers=(IDEMPOTENCY_KEY, IF_ABSENT),
         responses={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", models.Entry, WRITE_HEADERS)},
         raises=(*_WRITE_ERRORS, errors.AlreadyExists),
-    )  # fmt: skip
+    )
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
         if_absent = parse_if_none_match_star(request.headers)
         reject_date_conditions(request.headers)
@@ -175,9 +178,13 @@ class WriteRoutes(RouteGroup):
             return problem_response(error, write=True, status=412)
 
     @json_write_endpoint(
-        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK, _DELETE_AS_KEY), headers=_CONDITION_HEADERS,
-        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.BucketNotFound),
-    )  # fmt: skip
+        "DELETE /v1/files/{path}",
+        "Delete a file.",
+        query=(ACK, _DELETE_AS_KEY),
+        headers=_CONDITION_HEADERS,
+        responses={204: _ENTRY_DELETED},
+        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.BucketNotFound),
+    )
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         if request.query.get("as_key"):
             must_exist, _ = _parse_if_match_only(request)
@@ -189,9 +196,13 @@ class WriteRoutes(RouteGroup):
         return Response(status=204, headers=headers)
 
     @json_write_endpoint(
-        "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
-        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty, errors.ObjectLocked),
-    )  # fmt: skip
+        "DELETE /v1/dirs/{path}",
+        "Delete a directory.",
+        query=(ACK, RECURSIVE),
+        headers=_CONDITION_HEADERS,
+        responses={204: _ENTRY_DELETED},
+        raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty, errors.ObjectLocked),
+    )
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
         return Response(
             status=204, headers=revision_headers(await self._remove_file_or_directory(request, "directory", write))
@@ -264,9 +275,14 @@ class WriteRoutes(RouteGroup):
 
         async def run() -> Response:
             command = Append(
-                normalize(request.path), 0, offset=offset, if_match=if_match, create=not must_exist, parents=parents,
+                normalize(request.path),
+                0,
+                offset=offset,
+                if_match=if_match,
+                create=not must_exist,
+                parents=parents,
                 content_type=content_type,
-            )  # fmt: skip
+            )
             body = UploadBody(
                 request.body.bytes_or_stream(), request.body.size, start=start, size_max=limits.APPEND_BYTES_MAX
             )
@@ -284,10 +300,15 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
     if must_exist and if_match is None:
         raise InvalidRequest("If-Match: * is not supported on PUT; use If-Match with the ETag")
     return CommitFile(
-        "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
-        if_match=if_match, if_absent=parse_if_none_match_star(headers), parents=parents,
+        "",
+        0,
+        content_type=check_content_type(headers.get("Content-Type")),
+        metadata=parse_metadata(headers),
+        if_match=if_match,
+        if_absent=parse_if_none_match_star(headers),
+        parents=parents,
         in_place=is_in_place_request(headers),
-    )  # fmt: skip
+    )
 
 
 def with_acl(command: CommitFile, acl: str | None) -> CommitFile:

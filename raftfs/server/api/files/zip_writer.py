@@ -113,10 +113,29 @@ class ZipWriter:
         name, extra = entry.name.encode(), _zip64_field(large) + _timestamp_field(entry)
         version = _VERSION_ZIP64 if large else _VERSION
         mode = _external_attributes(entry)
-        self._records += struct.pack(
-            "<4sHHHHIIIIHHHHHII", b"PK\1\2", _UNIX | version, version, _entry_flags(method), method, _dos_time(entry),
-            crc, stored_size, size, len(name), len(extra), 0, 0, 0, mode, offset,
-        ) + name + extra  # fmt: skip
+        self._records += (
+            struct.pack(
+                "<4sHHHHIIIIHHHHHII",
+                b"PK\1\2",
+                _UNIX | version,
+                version,
+                _entry_flags(method),
+                method,
+                _dos_time(entry),
+                crc,
+                stored_size,
+                size,
+                len(name),
+                len(extra),
+                0,
+                0,
+                0,
+                mode,
+                offset,
+            )
+            + name
+            + extra
+        )
         self._entry_count += 1
         if len(self._records) >= _DIRECTORY_PIECE_BYTES:
             self._directory.append(zlib.compress(self._records, 1))
@@ -139,10 +158,23 @@ def _deflated_size(size: int) -> int:
 
 def _local_file_header(entry: ZipEntry, method: int, crc: int, size: int, zip64: bytes) -> bytes:
     name, extra = entry.name.encode(), zip64 + _timestamp_field(entry)
-    return struct.pack(
-        "<4sHHHIIIIHH", b"PK\3\4", _VERSION_ZIP64 if zip64 else _VERSION, _entry_flags(method), method,
-        _dos_time(entry), crc, size, size, len(name), len(extra),
-    ) + name + extra  # fmt: skip
+    return (
+        struct.pack(
+            "<4sHHHIIIIHH",
+            b"PK\3\4",
+            _VERSION_ZIP64 if zip64 else _VERSION,
+            _entry_flags(method),
+            method,
+            _dos_time(entry),
+            crc,
+            size,
+            size,
+            len(name),
+            len(extra),
+        )
+        + name
+        + extra
+    )
 
 
 def _entry_flags(method: int) -> int:

@@ -21,9 +21,15 @@ PreparedWrite: TypeAlias = Callable[[], Awaitable[Response]]
 
 
 def json_write_endpoint(
-    target: str, summary: str, *, body: type[BaseModel] | None = None, bytes_max: int = JSON_BODY_BYTES_MAX,
-    query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (IDEMPOTENCY_KEY,), **declared: Any,
-) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], PreparedWrite]]:  # fmt: skip
+    target: str,
+    summary: str,
+    *,
+    body: type[BaseModel] | None = None,
+    bytes_max: int = JSON_BODY_BYTES_MAX,
+    query: tuple[Parameter, ...] = (),
+    headers: tuple[Parameter, ...] = (IDEMPOTENCY_KEY,),
+    **declared: Any,
+) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], PreparedWrite]]:
     """Like ``operation``, but for a coroutine that executes a write on the leader. The coroutine receives ``(self,
     request, write_options)``, followed by the parsed model if ``body`` is set."""
 

@@ -90,10 +90,16 @@ _ROUTE_NAME_BY_PATH: Final = {route.path: name for name, route in ROUTES.items()
 
 
 def operation(
-    target: str, summary: str, *, text: str = "", query: tuple[Parameter, ...] = (),
-    headers: tuple[Parameter, ...] = (), body: BodyFormat | tuple[BodyFormat, ...] = (),
-    responses: Mapping[int, ResponseSpec], raises: tuple[type[RaftfsError], ...] = (),
-) -> Callable[[_Function], _Function]:  # fmt: skip
+    target: str,
+    summary: str,
+    *,
+    text: str = "",
+    query: tuple[Parameter, ...] = (),
+    headers: tuple[Parameter, ...] = (),
+    body: BodyFormat | tuple[BodyFormat, ...] = (),
+    responses: Mapping[int, ResponseSpec],
+    raises: tuple[type[RaftfsError], ...] = (),
+) -> Callable[[_Function], _Function]:
     """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
     one sentence, and ``text`` adds detail. ``raises``: the errors specific to this operation."""
     method, path = target.split(" ")
@@ -146,11 +152,12 @@ class RouteGroup:
 
     def _bind_handler(self, one: ApiOperation) -> BoundHandler:
         return BoundHandler(
-            MethodType(one.handler, self), not iscoroutinefunction(one.handler),
+            MethodType(one.handler, self),
+            not iscoroutinefunction(one.handler),
             {parameter.name: parameter.schema for parameter in one.query},
             # Many clients repeat the headers that created an upload, including conditions, in every later request.
             one.route == "upload" or any(header.name.startswith("If-") for header in one.headers),
-        )  # fmt: skip
+        )
 
 
 def json_media_types(method: str) -> tuple[str, ...]:

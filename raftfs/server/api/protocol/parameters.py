@@ -76,8 +76,11 @@ FORCE: Final = Parameter(
     FLAG_SCHEMA,
 )
 CURSOR: Final = Parameter("cursor", "The `next` value from the previous page.")
-LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
-                         int_schema(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
+LIMIT: Final = Parameter(
+    "limit",
+    "The maximum number of entries per page.",
+    int_schema(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT),
+)
 
 UPLOAD_NAME_SCHEMA: Final = {"type": "string", "pattern": f"^{UPLOAD_NAME.pattern}$"}
 
@@ -127,9 +130,10 @@ def path_parameter(route: str, name: str) -> Parameter:
 _ETAG: Final = r'\s*(?:(?:W/)?"[^\x00-\x20"\x7f]*"\s*)?'
 _ETAGS_SCHEMA: Final = {"type": "string", "pattern": rf"^(?:\*|{_ETAG}(?:,{_ETAG})*)$"}
 TIMEOUT: Final = Parameter(
-    header_names.TIMEOUT, "The request timeout in seconds.",
+    header_names.TIMEOUT,
+    "The request timeout in seconds.",
     {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
-)  # fmt: skip
+)
 IDEMPOTENCY_KEY: Final = Parameter(
     header_names.IDEMPOTENCY_KEY,
     "A unique key for this write. A write that is retried with the same key is applied only once.",
@@ -156,7 +160,7 @@ DIGEST: Final = Parameter(
     header_names.REPR_DIGEST,
     "The SHA-256 digest of the body, as `sha-256=:BASE64:`. A body that does not match is rejected.",
     {"type": "string", "pattern": "^sha-256=:[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=:$"},
-)  # fmt: skip
+)
 
 # Response headers.
 ETAG: Final = Parameter(
@@ -165,8 +169,9 @@ ETAG: Final = Parameter(
     {"type": "string", "pattern": '^"r[0-9]+"$'},
     required=True,
 )
-REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.",
-                            int_schema(), required=True)  # fmt: skip
+REVISION: Final = Parameter(
+    header_names.REVISION, "The revision that was read, or that the write created.", int_schema(), required=True
+)
 REPLAYED: Final = Parameter(
     header_names.REPLAYED, "`true` if an earlier request with the same idempotency key already applied the write."
 )

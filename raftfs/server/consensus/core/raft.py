@@ -125,13 +125,20 @@ class Raft:
         self._engine = RaftEngine(context, journal, self._send_engine_message)
         self.elections = elections(context, self.start_election)
         self.rejoin = rejoin(
-            context, mark, verified_index=lambda: self.index_matching_leader, adopt=self.adopt_term,
-            known_voters=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
-        )  # fmt: skip
+            context,
+            mark,
+            verified_index=lambda: self.index_matching_leader,
+            adopt=self.adopt_term,
+            known_voters=hooks.known_voters,
+            voters=lambda: (self.configuration_index, self.configuration.voters),
+        )
         self.rollback = rollback(
-            context, journal, positions or KnownLogPositions(me), self.rejoin,
+            context,
+            journal,
+            positions or KnownLogPositions(me),
+            self.rejoin,
             lambda: self._step_down(me, self.state.term + 1),
-        )  # fmt: skip
+        )
         self.reads = reads(context._replace(emit=self._emit_read_index_message))
         self.disk = DiskHealth(context, journal)
         self._last_transfer_s = float("-inf")  # when this leader last started a transfer because of its disk
@@ -338,9 +345,10 @@ class Raft:
     def _apply_configuration(self) -> None:
         me = self.state.me
         learners = frozenset(
-            member.id for member in self.configuration.members
+            member.id
+            for member in self.configuration.members
             if not member.voter and member.id != me and (member.uuid or not self._require_uuids)
-        )  # fmt: skip
+        )
         self._change_peers(self.configuration.voters - {me}, learners)
         self.rollback.set_configuration(self.configuration, require_uuids=self._require_uuids)
 

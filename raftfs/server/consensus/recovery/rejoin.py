@@ -75,10 +75,15 @@ class Rejoin:
     """
 
     def __init__(
-        self, context: RaftContext, mark: RejoinState, *, verified_index: Callable[[], int],
-        adopt: Callable[[int], None], known_voters: Callable[[], frozenset[str]],
+        self,
+        context: RaftContext,
+        mark: RejoinState,
+        *,
+        verified_index: Callable[[], int],
+        adopt: Callable[[int], None],
+        known_voters: Callable[[], frozenset[str]],
         voters: Callable[[], tuple[int, frozenset[str]]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.invalid_state_reason: str | None = None
         """why the local state must not be read although the member still votes and counts: only its state is corrupt"""
         self._state, _, self._emit, self._clock, rng, _ = context

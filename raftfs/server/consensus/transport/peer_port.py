@@ -378,9 +378,11 @@ class PeerTransport:
 
     def _accept(self) -> PacedConnection:
         connection: PacedConnection = PacedConnection(
-            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=lambda _, raw: self._on_hello(connection, raw),
-            on_lost=self._on_incoming_lost, on_made=self._on_incoming_opened,
-        )  # fmt: skip
+            frame_bytes_max=_HELLO_BYTES_MAX,
+            on_frame=lambda _, raw: self._on_hello(connection, raw),
+            on_lost=self._on_incoming_lost,
+            on_made=self._on_incoming_opened,
+        )
         return connection
 
     def _on_incoming_opened(self, connection: Connection) -> None:
@@ -667,9 +669,10 @@ class PeerTransport:
 
         async def attempt(ip: str) -> PacedConnection:
             connection = PacedConnection(
-                frame_bytes_max=_WELCOME_BYTES_MAX, on_frame=lambda _, raw: frames.put_nowait(raw),
+                frame_bytes_max=_WELCOME_BYTES_MAX,
+                on_frame=lambda _, raw: frames.put_nowait(raw),
                 on_lost=lambda _: None,
-            )  # fmt: skip
+            )
             name = peer.id if tls else None
             await loop.create_connection(lambda: connection, ip, address[1], ssl=tls, server_hostname=name)
             connection.on_lost = lambda _: frames.put_nowait(None)

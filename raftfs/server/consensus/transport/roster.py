@@ -31,11 +31,19 @@ class Roster:
     """
 
     def __init__(
-        self, *, me: str, uuid: str, configuration: Configuration, index: int = 0,
-        is_fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
-        save_founder: Callable[[], None] = lambda: None, has_replicas: Callable[[str], bool] = lambda name: False,
-        positions: KnownLogPositions | None = None, may_become_founder: bool = True,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        me: str,
+        uuid: str,
+        configuration: Configuration,
+        index: int = 0,
+        is_fresh: Callable[[], bool] = lambda: False,
+        is_founder: bool = False,
+        save_founder: Callable[[], None] = lambda: None,
+        has_replicas: Callable[[str], bool] = lambda name: False,
+        positions: KnownLogPositions | None = None,
+        may_become_founder: bool = True,
+    ) -> None:
         self.me, self.uuid, self.is_fresh = me, uuid, is_fresh
         self.is_founder, self._save_founder, self._has_replicas = is_founder, save_founder, has_replicas
         self._may_become_founder = may_become_founder

@@ -106,9 +106,10 @@ class ChunkFetcher:
                     peer = waiting.pop()
                     pending[asyncio.create_task(self._request_from_peer(peer, kind, request))] = peer
                 done, _ = await asyncio.wait(
-                    pending, timeout=self._health.silence_timeout_s / 2 if waiting and is_sharded else None,
+                    pending,
+                    timeout=self._health.silence_timeout_s / 2 if waiting and is_sharded else None,
                     return_when=asyncio.FIRST_COMPLETED,
-                )  # fmt: skip
+                )
                 for task in done:
                     peer = pending.pop(task)
                     try:

@@ -86,9 +86,14 @@ class ChunkPusher:
         return f"<ChunkPusher of {self._me}, {len(self._send_semaphores)} peers>"
 
     async def put(
-        self, chunks: ChunksByDigest, *, goal: QuorumGoal = "enough", retry: Callable[[], bool], timeout_s: float,
+        self,
+        chunks: ChunksByDigest,
+        *,
+        goal: QuorumGoal = "enough",
+        retry: Callable[[], bool],
+        timeout_s: float,
         grouped: bool = False,
-    ) -> PushResult:  # fmt: skip
+    ) -> PushResult:
         """Make chunks durable on the members that ``goal`` requires (see ``QuorumGoal``). The caller must have just
         computed the digests, and a batch must consist of small chunks. With ``grouped``, more chunks will follow and
         may share the fsync. A peer that fails is retried while ``retry`` returns True.

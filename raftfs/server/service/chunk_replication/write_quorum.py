@@ -144,6 +144,10 @@ def _sharded_quorum(table: Placement, members: Configuration, me: str, digest: b
         goal
     ]
     return _ChunkQuorum(
-        owners, substitutes, members.ids.difference(table.draining),
-        frozenset(owners) if goal == "holders" else frozenset(), size, table.replicas,
-    )  # fmt: skip
+        owners,
+        substitutes,
+        members.ids.difference(table.draining),
+        frozenset(owners) if goal == "holders" else frozenset(),
+        size,
+        table.replicas,
+    )

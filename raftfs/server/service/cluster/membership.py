@@ -129,9 +129,15 @@ class MembershipManager:
         log.info("removed member %s", name)
 
     async def replace(
-        self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
-        force: bool = False, timeout_s: float | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        peer: str | None = None,
+        url: str | None = None,
+        *,
+        uuid: str | None = None,
+        force: bool = False,
+        timeout_s: float | None = None,
+    ) -> None:
         """Replace a lost member with an empty machine, and exclude the old data directory permanently. Addresses
         default to the old ones. ``uuid`` identifies the lost directory and makes the request safe to retry. Raise
         Conflict if the member is reachable or was a few seconds ago. Unavailable and ``force`` are as in ``remove``."""
@@ -172,9 +178,14 @@ class MembershipManager:
         )
 
     async def move(
-        self, name: str, peer: str | None = None, url: str | None = None, *, uuid: str | None = None,
+        self,
+        name: str,
+        peer: str | None = None,
+        url: str | None = None,
+        *,
+        uuid: str | None = None,
         timeout_s: float | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Change a member's addresses (None: unchanged). It keeps its data directory, which must match ``uuid`` if
         given, and its vote. Raise NotFound, or Conflict if another member has one of the addresses or if the member
         still runs with its old address, because a mistyped address would cut it off."""
@@ -370,9 +381,13 @@ class MembershipManager:
         await self._commit_member_change(name, known, known, deadline_s)
 
     async def _commit_member_change(
-        self, name: str, known: MemberRecord | None, new: MemberRecord | None, deadline_s: float,
+        self,
+        name: str,
+        known: MemberRecord | None,
+        new: MemberRecord | None,
+        deadline_s: float,
         checked: Configuration | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Replace the member's record ``known`` with ``new`` (None: not a member) as soon as Raft allows it. Raise
         ``_ConcurrentMembershipChange`` if the record has changed by then, or a data directory of ``checked`` has
         left."""
@@ -489,9 +504,14 @@ def _required_replicas(table: Placement, remaining: Configuration, *, drained: b
 
 
 def _describe_incomplete_members(
-    name: str, table: Placement, remaining: Configuration, statuses: Mapping[str, NodeStatus | None], index: int, *,
+    name: str,
+    table: Placement,
+    remaining: Configuration,
+    statuses: Mapping[str, NodeStatus | None],
+    index: int,
+    *,
     drained: bool,
-) -> str:  # fmt: skip
+) -> str:
     """Explain which of the remaining members lack chunks that were referenced at the log index ``index``. Return "" if
     the complete ones hold the required replicas in every slot: a dead member may have been a substitute in any."""
     owners = remaining.ids & set[str]().union(*table.slots) if table.slots else remaining.voters

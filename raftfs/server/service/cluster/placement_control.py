@@ -71,9 +71,13 @@ class PlacementController:
         return self._build_report(table, planned, used, sizes, statuses)
 
     def _build_report(
-        self, table: Placement, planned: Placement | None, used: int, sizes: Mapping[str, int | None],
+        self,
+        table: Placement,
+        planned: Placement | None,
+        used: int,
+        sizes: Mapping[str, int | None],
         statuses: Mapping[str, NodeStatus | None],
-    ) -> models.PlacementReport:  # fmt: skip
+    ) -> models.PlacementReport:
         report = _describe_placement(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
         report.witness = report_witness(table, self._consensus.configuration, statuses)
         return report
@@ -212,33 +216,46 @@ def _cluster_capacity_bytes(table: Placement, sizes: Mapping[str, int | None]) -
 
 
 def _describe_placement(
-    table: Placement, planned: Placement | None, used: int, sizes: Mapping[str, int | None],
-    statuses: Mapping[str, NodeStatus | None], rate: float,
-) -> models.PlacementReport:  # fmt: skip
+    table: Placement,
+    planned: Placement | None,
+    used: int,
+    sizes: Mapping[str, int | None],
+    statuses: Mapping[str, NodeStatus | None],
+    rate: float,
+) -> models.PlacementReport:
     now, later = _slots_per_member(table, sizes), None if planned is None else _slots_per_member(planned, sizes)
     fetches = {} if planned is None else _gained_slot_counts(table, planned, sizes)
     members = [
         models.MemberPlacement(
-            id=name, disk_bytes=size, slots=now.get(name, 0), leaving=name in table.draining,
+            id=name,
+            disk_bytes=size,
+            slots=now.get(name, 0),
+            leaving=name in table.draining,
             missing_bytes=None if (status := statuses[name]) is None else status.missing_bytes,
             planned_slots=None if later is None else later.get(name, 0),
             fetch_bytes=None if planned is None else used * fetches.get(name, 0) // rebalance_plan.SLOT_COUNT,
         )
         for name, size in sorted(sizes.items())
-    ]  # fmt: skip
+    ]
     most = used * max(fetches.values(), default=0) // rebalance_plan.SLOT_COUNT
     plan = None
     if planned is not None:
         plan = models.PlacementPlan(
-            copies=planned.replicas, witness=planned.witness or None,
+            copies=planned.replicas,
+            witness=planned.witness or None,
             capacity_bytes=_cluster_capacity_bytes(planned, sizes),
-            moved_bytes=used * sum(fetches.values()) // rebalance_plan.SLOT_COUNT, moved_s=round(most / rate),
-        )  # fmt: skip
+            moved_bytes=used * sum(fetches.values()) // rebalance_plan.SLOT_COUNT,
+            moved_s=round(most / rate),
+        )
     return models.PlacementReport(
-        number=table.number, copies=table.replicas, used_bytes=used,
+        number=table.number,
+        copies=table.replicas,
+        used_bytes=used,
         capacity_bytes=_cluster_capacity_bytes(table, sizes),
-        with_one_more_bytes=_capacity_with_extra_member(planned or table, sizes), members=members, plan=plan,
-    )  # fmt: skip
+        with_one_more_bytes=_capacity_with_extra_member(planned or table, sizes),
+        members=members,
+        plan=plan,
+    )
 
 
 def _gained_slot_counts(table: Placement, planned: Placement, members: Mapping[str, object]) -> Counter[str]:

@@ -99,9 +99,12 @@ _MEMBER_MODEL_FIELDS: Final = (
 
 class ClusterView:
     def __init__(
-        self, context: ServiceContext, backfill: Backfill, certificates: Sequence[Credentials],
+        self,
+        context: ServiceContext,
+        backfill: Backfill,
+        certificates: Sequence[Credentials],
         hashes: Callable[[], tuple[tuple[int, bytes], ...]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._config, self._consensus, self._transport = context.config, context.consensus, context.transport
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._backfill, self._certificates, self._state_hashes = backfill, certificates, hashes
@@ -281,26 +284,45 @@ class ClusterView:
             await self._workers.run(self._space.refresh)
         applied, missing = self._reader.applied_position(), self._backfill.missing_chunk_totals
         return NodeStatus(
-            applied.index, self._consensus.commit_index, applied.revision,
+            applied.index,
+            self._consensus.commit_index,
+            applied.revision,
             missing_chunks=None if missing is None else missing.chunks,
-            format_min=FORMAT_VERSION_MIN, format_max=FORMAT_VERSION, complete_index=self._backfill.backfilled_index,
-            rejoining=self._consensus.rejoin_reason, free_bytes=self._space.free_bytes, full=self._space.full,
-            missing_bytes=None if missing is None else missing.bytes, lost_chunks=self._backfill.lost_chunk_count,
-            total_bytes=self._space.total_bytes, term=self._consensus.term, traffic=self.traffic,
-            hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (), peer=self._config.me.peer,
-            clock_ahead_ms=self._consensus.clocks.local_clock_ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
-            table_number=self._backfill.placement_table_number, has_all_chunks=self._backfill.is_complete,
+            format_min=FORMAT_VERSION_MIN,
+            format_max=FORMAT_VERSION,
+            complete_index=self._backfill.backfilled_index,
+            rejoining=self._consensus.rejoin_reason,
+            free_bytes=self._space.free_bytes,
+            full=self._space.full,
+            missing_bytes=None if missing is None else missing.bytes,
+            lost_chunks=self._backfill.lost_chunk_count,
+            total_bytes=self._space.total_bytes,
+            term=self._consensus.term,
+            traffic=self.traffic,
+            hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (),
+            peer=self._config.me.peer,
+            clock_ahead_ms=self._consensus.clocks.local_clock_ahead_ms(),
+            chunk_grace_s=self._config.chunk_grace_s,
+            table_number=self._backfill.placement_table_number,
+            has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
-            damaged_contents=self.count_corrupt_contents(), state_transfer=self.describe_state_transfer(),
-            held_revisions=self._holds.revisions(), undecided_chunks=self.undecided_chunks(),
+            damaged_contents=self.count_corrupt_contents(),
+            state_transfer=self.describe_state_transfer(),
+            held_revisions=self._holds.revisions(),
+            undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.run_query(load_erasure_log_indexes)),
-            reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
-            reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
-            headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
+            reserve_low=self._space.is_reserve_low,
+            reserve_critical=self._space.is_reserve_critical,
+            reserve_bytes=self._space.reserve_bytes,
+            write_bytes_per_s=self.write_bytes_per_s,
+            headroom_bytes=self._space.headroom_bytes,
+            storage_fault=self.storage_fault,
             permission_problem=self.permission_problem(),
-            has_open_files=self._holds.has_open_files, started_s=self._started_s,
-            hold_changes=self._holds.changes, delaying_readers=self._holds.delaying,
-        )  # fmt: skip
+            has_open_files=self._holds.has_open_files,
+            started_s=self._started_s,
+            hold_changes=self._holds.changes,
+            delaying_readers=self._holds.delaying,
+        )
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
         """``payload`` is the peer's own storage fault, if it has one."""

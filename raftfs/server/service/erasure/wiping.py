@@ -44,9 +44,13 @@ class ErasureWiper:
     forgotten versions; the batch is finished when all three are wiped up to that entry."""
 
     def __init__(
-        self, context: ServiceContext, cluster: ClusterView, collector: GarbageCollector, store: ChunkStore,
+        self,
+        context: ServiceContext,
+        cluster: ClusterView,
+        collector: GarbageCollector,
+        store: ChunkStore,
         on_corruption: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._on_corruption = on_corruption
         self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
         self._clock, self._space, self._workers = context.clock, context.space, context.workers

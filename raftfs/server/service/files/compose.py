@@ -187,9 +187,12 @@ class FileComposer:
         return result
 
     async def propose(
-        self, compositions: Sequence[Composition], command: Callable[[list[CompleteCommand]], Command],
-        request_hash: bytes, write: WriteOptions,
-    ) -> Result:  # fmt: skip
+        self,
+        compositions: Sequence[Composition],
+        command: Callable[[list[CompleteCommand]], Command],
+        request_hash: bytes,
+        write: WriteOptions,
+    ) -> Result:
         """Compose several files and commit them with a single command, which ``command`` builds from their completed
         commands. ``request_hash`` is the fingerprint of the request."""
         self._proposer.access.authorize(command([file for file, _ in compositions]))
@@ -280,9 +283,14 @@ class FileComposer:
                         self._uploads.abort(upload)
 
     async def _attach_content(
-        self, command: CommitFile, parts: Sequence[ComposePart], started: list[int], staged: list[int],
-        write: WriteOptions, patch_budget: int,
-    ) -> CompleteCommand:  # fmt: skip
+        self,
+        command: CommitFile,
+        parts: Sequence[ComposePart],
+        started: list[int],
+        staged: list[int],
+        write: WriteOptions,
+        patch_budget: int,
+    ) -> CompleteCommand:
         """Return the command with its content: inline if it is small, as patches of up to ``patch_budget`` bytes, or
         else as an upload. Add new uploads to ``started``, and the uploads that the file consumes to ``staged``."""
         with self._reader.transaction():

@@ -69,8 +69,9 @@ class ZipDownloadLimiter:
         if sum(slot.weight for slot in stalled) < excess:
             raise Overloaded(
                 f"this node is sending {len(competing)} ZIP files{which}, whose entries reach its limit: try again "
-                "later, or download single files", retry_after_s=self.stall_timeout_s,
-            )  # fmt: skip
+                "later, or download single files",
+                retry_after_s=self.stall_timeout_s,
+            )
         stalled.sort(key=waited_s.__getitem__)
         while excess > 0:
             slowest = stalled.pop()

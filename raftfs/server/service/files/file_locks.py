@@ -94,9 +94,10 @@ class FileLockService:
         await self._access.require_valid_caller(timeout_s)
         recalled = await self._exchange_recalls_with_leader(lease.token, None)
         return [
-            (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
+            (one, one.number in recalled)
+            for one in self._reader.delegations(lease, self._access.lease_time_ms())
             if one.inode is not None or has_role(("reader", "lock"), one.path)
-        ]  # fmt: skip
+        ]
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""

@@ -80,9 +80,15 @@ class Files:
     """
 
     def __init__(
-        self, context: ServiceContext, lists: DatabaseReaderThread, read_gate: ReadGate, proposer: Proposer,
-        replicas: Replicas, repair: ContentRepair, is_under_object_lock: Callable[[str], bool],
-    ) -> None:  # fmt: skip
+        self,
+        context: ServiceContext,
+        lists: DatabaseReaderThread,
+        read_gate: ReadGate,
+        proposer: Proposer,
+        replicas: Replicas,
+        repair: ContentRepair,
+        is_under_object_lock: Callable[[str], bool],
+    ) -> None:
         self._is_under_object_lock = is_under_object_lock
         self._buckets = context.buckets
         self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
@@ -263,9 +269,18 @@ class Files:
         return found, info
 
     async def query(
-        self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
-        prefix: str = "", needed: Need = "reader", loop_steps_max: int = 0, limit: int = 0, tops: Sequence[str] = (),
-    ) -> tuple[T, ReadInfo]:  # fmt: skip
+        self,
+        path: str | None,
+        read: ReadOptions,
+        get: Callable[[Reader], T],
+        *,
+        cursor: str | None = None,
+        prefix: str = "",
+        needed: Need = "reader",
+        loop_steps_max: int = 0,
+        limit: int = 0,
+        tops: Sequence[str] = (),
+    ) -> tuple[T, ReadInfo]:
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
         ``get`` returns only names that start with ``prefix``. ``needed``: the permission for the path. Raises the

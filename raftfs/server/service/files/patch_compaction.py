@@ -29,9 +29,10 @@ _log = logging.getLogger(__name__)
 def patch_series_fill_ratio(patched: PatchedContent) -> float:
     """Return a file's patches as a ratio of the limit: at 1 they are compacted, at 2 no more are accepted."""
     return max(
-        patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
+        patched.bytes / limits.FOLD_BYTES_MAX,
+        patched.patches / limits.FOLD_PATCHES_MAX,
         patched.chunks / limits.FOLD_CHUNKS_MAX,
-    )  # fmt: skip
+    )
 
 
 def _is_compaction_due(patched: PatchedContent) -> bool:

@@ -85,10 +85,20 @@ class ReadGate:
 def framed_entry(stat: Stat, revision: int, bucket_stamp: str, start: int) -> FramedEntry:
     """Describe a file that was read at ``revision``, for a response whose body begins at offset ``start``."""
     return FramedEntry(
-        stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
-        stat.content_type or "application/octet-stream", stat.metadata, start, revision,
-        version_id=stat.version_id, bucket_stamp=bucket_stamp, is_public=stat.is_public,
-    )  # fmt: skip
+        stat.size,
+        stat.revision,
+        stat.contents_revision,
+        stat.created_ms,
+        stat.modified_ms,
+        stat.inode,
+        stat.content_type or "application/octet-stream",
+        stat.metadata,
+        start,
+        revision,
+        version_id=stat.version_id,
+        bucket_stamp=bucket_stamp,
+        is_public=stat.is_public,
+    )
 
 
 def find_piece_ranges(reader: Reader, version: FileVersion, start: int, stop: int) -> list[PieceRange]:
@@ -119,9 +129,15 @@ class OpenFile:
     that protects the version from pruning."""
 
     def __init__(
-        self, version: FileVersion, info: ReadInfo, reader: Reader, replicas: Replicas, memory: DownloadMemoryLimits,
-        repair: ContentRepair, hold: Callable[[], AbstractContextManager[None]] | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        version: FileVersion,
+        info: ReadInfo,
+        reader: Reader,
+        replicas: Replicas,
+        memory: DownloadMemoryLimits,
+        repair: ContentRepair,
+        hold: Callable[[], AbstractContextManager[None]] | None = None,
+    ) -> None:
         self.stat: Stat = version.stat
         self.info = info
         self.verifies_again = False

@@ -47,11 +47,17 @@ with suppress(ImportError):  # since Pillow 11.3
 _FORMATS: Final = tuple(
     plugin.format
     for plugin in (
-        BmpImagePlugin.BmpImageFile, GifImagePlugin.GifImageFile, IcoImagePlugin.IcoImageFile,
-        JpegImagePlugin.JpegImageFile, MpoImagePlugin.MpoImageFile, PngImagePlugin.PngImageFile,
-        PpmImagePlugin.PpmImageFile, TiffImagePlugin.TiffImageFile, WebPImagePlugin.WebPImageFile,
+        BmpImagePlugin.BmpImageFile,
+        GifImagePlugin.GifImageFile,
+        IcoImagePlugin.IcoImageFile,
+        JpegImagePlugin.JpegImageFile,
+        MpoImagePlugin.MpoImageFile,
+        PngImagePlugin.PngImageFile,
+        PpmImagePlugin.PpmImageFile,
+        TiffImagePlugin.TiffImageFile,
+        WebPImagePlugin.WebPImageFile,
     )
-)  # fmt: skip
+)
 
 
 def drop_privileges(memory_bytes: int, seconds: int) -> None:
@@ -60,9 +66,13 @@ def drop_privileges(memory_bytes: int, seconds: int) -> None:
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write("1000")  # under memory pressure, the kernel kills this process rather than the node
     for limit, value in (
-        (resource.RLIMIT_AS, memory_bytes), (resource.RLIMIT_CPU, seconds), (resource.RLIMIT_CORE, 0),
-        (resource.RLIMIT_FSIZE, 0), (resource.RLIMIT_NPROC, 0), (resource.RLIMIT_NOFILE, 0),
-    ):  # fmt: skip
+        (resource.RLIMIT_AS, memory_bytes),
+        (resource.RLIMIT_CPU, seconds),
+        (resource.RLIMIT_CORE, 0),
+        (resource.RLIMIT_FSIZE, 0),
+        (resource.RLIMIT_NPROC, 0),
+        (resource.RLIMIT_NOFILE, 0),
+    ):
         with suppress(OSError, ValueError):
             resource.setrlimit(limit, (value, value))
 

@@ -21,9 +21,11 @@ from raftfs.server.service.files.reads import OpenFile
 _WORKER_SCRIPT: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
 _EXIT_NO_PILLOW: Final = 3
 _WORKER_ARGUMENTS: Final = (
-    limits.THUMBNAIL_SIDE_PIXELS, limits.THUMBNAIL_PIXELS_MAX, limits.THUMBNAIL_MEMORY_BYTES_MAX,
+    limits.THUMBNAIL_SIDE_PIXELS,
+    limits.THUMBNAIL_PIXELS_MAX,
+    limits.THUMBNAIL_MEMORY_BYTES_MAX,
     round(limits.THUMBNAIL_S_MAX),
-)  # fmt: skip
+)
 
 
 class ThumbnailService:

@@ -28,16 +28,24 @@ from raftfs.server.state.commands import Append, CommitFile, Operation, Result, 
 
 class TransactionRunner:
     def __init__(
-        self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor,
-        composer: FileComposer, verifier: ResumedUploadVerifier,
-    ) -> None:  # fmt: skip
+        self,
+        context: ServiceContext,
+        proposer: Proposer,
+        sender: ChunkSender,
+        compactor: AppendCompactor,
+        composer: FileComposer,
+        verifier: ResumedUploadVerifier,
+    ) -> None:
         self._reader, self._proposer, self._sender = context.reader, proposer, sender
         self._compactor, self._composer, self._verifier = compactor, composer, verifier
 
     async def run(
-        self, command: Transaction, uploads: Mapping[int, str], write: WriteOptions,
+        self,
+        command: Transaction,
+        uploads: Mapping[int, str],
+        write: WriteOptions,
         composed: Mapping[int, Sequence[ComposePart]] | None = None,
-    ) -> Result:  # fmt: skip
+    ) -> Result:
         """Execute a transaction with normalized paths, on the leader. Both mappings are keyed by operation index.
 
         ``uploads``: the name of the staged upload for each CommitFile or Append that has a size but no content.

@@ -124,7 +124,7 @@ class ReplicaEvictor:
             newest, now_s = reader.placement(), self._clock.boottime()
             return may_evict(
                 EvictionInputs(self._me, slot, table, started_s, agreed[digest], newest, now_s), self.conditions
-            )  # fmt: skip
+            )
 
         evicted = await self._thread.call(lambda reader: self._store.evict(digests, partial(is_evictable, reader)))
         _log.debug("slot %d: evicted %d of %d replicas", slot, len(evicted), len(digests))

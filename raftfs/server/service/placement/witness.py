@@ -73,7 +73,9 @@ def report_witness(
             cannot_stand_in_for=sorted(nodes & unavailable),
         )
     return models.WitnessReport(
-        id=table.witness, free_bytes=free_bytes, write_bytes_per_s=rate,
+        id=table.witness,
+        free_bytes=free_bytes,
+        write_bytes_per_s=rate,
         outage_s=free_bytes // rate if rate else None if free_bytes else 0,
         stands_in_for=stands_in_for(table, members, unavailable),
-    )  # fmt: skip
+    )

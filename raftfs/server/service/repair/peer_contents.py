@@ -58,9 +58,12 @@ class PeerContentExchange:
     """Sends and serves ``content.get``. Calls ``on_corruption`` if serving a request reveals local corruption."""
 
     def __init__(
-        self, context: ServiceContext, thread: DatabaseReaderThread, hashes: Callable[[], StateHashes],
+        self,
+        context: ServiceContext,
+        thread: DatabaseReaderThread,
+        hashes: Callable[[], StateHashes],
         on_corruption: Callable[[CorruptContent], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
         self._thread, self._state_hashes, self._on_corruption = thread, hashes, on_corruption
         self._transport.set_handler("content.get", self._on_get_contents)

@@ -106,9 +106,15 @@ def request_scrub_at_startup(data_dir: Path, now_ms: int) -> None:
 
 class Scrub:
     def __init__(
-        self, context: ServiceContext, replicas: Replicas, backfill: Backfill, snapshots: StateSnapshotFetcher,
-        repair: ContentRepair, cluster: ClusterView, proposer: Proposer,
-    ) -> None:  # fmt: skip
+        self,
+        context: ServiceContext,
+        replicas: Replicas,
+        backfill: Backfill,
+        snapshots: StateSnapshotFetcher,
+        repair: ContentRepair,
+        cluster: ClusterView,
+        proposer: Proposer,
+    ) -> None:
         config = context.config
         self._me, self._path = config.id, config.data_dir / _PROGRESS_FILE
         self._replicas, self._backfill, self._snapshot_fetcher = replicas, backfill, snapshots

@@ -174,10 +174,13 @@ class IdentityProvider:
         if (page := found.verification_uri or found.verification_url) is None:
             raise self.unavailable(f"the response from {url} has no verification_uri")
         return DeviceAuthorization(
-            device_code=f"{verifier}.{found.device_code}", user_code=found.user_code, verification_uri=page,
-            verification_uri_complete=found.verification_uri_complete, expires_s=found.expires_in,
+            device_code=f"{verifier}.{found.device_code}",
+            user_code=found.user_code,
+            verification_uri=page,
+            verification_uri_complete=found.verification_uri_complete,
+            expires_s=found.expires_in,
             interval_s=found.interval or _DEVICE_INTERVAL_S,
-        )  # fmt: skip
+        )
 
     async def redeem(self, code: AuthorizationCode | str) -> tuple[Claims, str]:
         """Redeem an authorization code or a device code. Return the claims of the ID token, and the access token.

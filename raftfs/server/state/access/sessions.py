@@ -183,9 +183,13 @@ class SessionCommandHandler:
                 continue
             self._db.execute(
                 "UPDATE token SET expires_at_ms = ?, bindings = ?, display_name = ? WHERE id = ?",
-                (self._key_expiry_ms(now_ms, key.created_ms, key.lifetime_ms),
-                 encode_binding_numbers(_bindings_behind(key.grants, bindings)), person.name, key.id),
-            )  # fmt: skip
+                (
+                    self._key_expiry_ms(now_ms, key.created_ms, key.lifetime_ms),
+                    encode_binding_numbers(_bindings_behind(key.grants, bindings)),
+                    person.name,
+                    key.id,
+                ),
+            )
 
     def _is_justified_by_own(self, key: Token, bindings: Sequence[Binding]) -> bool:
         """Only the bindings that the key already depends on count, because only their deletion revokes it."""
@@ -198,17 +202,34 @@ class SessionCommandHandler:
         return expiry_ms if lifetime_ms is None else min(expiry_ms, created_ms + lifetime_ms)
 
     def _insert(
-        self, token: TokenCreate, person: Person, kind: str, bindings: Sequence[Binding], expiry_ms: int, *,
+        self,
+        token: TokenCreate,
+        person: Person,
+        kind: str,
+        bindings: Sequence[Binding],
+        expiry_ms: int,
+        *,
         is_workload: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s, kind, provider,"
             " subject, display_name, lifetime_ms, is_workload, bindings)"
             " VALUES (?, ?, ?, ?, ?, 0, ?, ?, ?, ?, ?, ?, ?)",
-            (token.name, msgspec.msgpack.encode(token.grants), token.digest, self._meta.clock_ms, expiry_ms, kind,
-             person.provider, person.subject, person.name, token.expires_ms if kind == "key" else None,
-             is_workload, encode_binding_numbers(bindings)),
-        )  # fmt: skip
+            (
+                token.name,
+                msgspec.msgpack.encode(token.grants),
+                token.digest,
+                self._meta.clock_ms,
+                expiry_ms,
+                kind,
+                person.provider,
+                person.subject,
+                person.name,
+                token.expires_ms if kind == "key" else None,
+                is_workload,
+                encode_binding_numbers(bindings),
+            ),
+        )
         if token.s3_secret is not None:
             self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (token.s3_secret,))
 

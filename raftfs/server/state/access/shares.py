@@ -153,9 +153,18 @@ class ShareCommandHandler:
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (command.name, command.path, command.digest, command.password, command.creator, now_ms, expiry_ms,
-             command.revision, None if command.revision is None else entry.inode),
-        )  # fmt: skip
+            (
+                command.name,
+                command.path,
+                command.digest,
+                command.password,
+                command.creator,
+                now_ms,
+                expiry_ms,
+                command.revision,
+                None if command.revision is None else entry.inode,
+            ),
+        )
         if not command.lists:
             self._db.execute("UPDATE share SET lists = 0 WHERE name = ?", (command.name,))
         return Result(Code.CREATED, self._meta.revision)
@@ -180,9 +189,16 @@ class ShareCommandHandler:
         self._db.execute(
             "INSERT INTO share (name, path, maker, created_ms, expires_at_ms, lists, policy)"
             " VALUES (?, ?, ?, ?, ?, ?, ?)",
-            (command.name, command.path, command.creator, now_ms, expiry_ms, bool(policy.listable),
-             _encode_policy(policy)),
-        )  # fmt: skip
+            (
+                command.name,
+                command.path,
+                command.creator,
+                now_ms,
+                expiry_ms,
+                bool(policy.listable),
+                _encode_policy(policy),
+            ),
+        )
         return Result(Code.CREATED, self._meta.revision)
 
     def store(self, share: Share, inode: int | None) -> int:
@@ -208,9 +224,20 @@ class ShareCommandHandler:
         share_id = self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode, lists,"
             " policy) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (share.name, share.path, share.digest, share.password, share.creator, share.created_ms,
-             share.expires_at_ms, share.revision, inode, share.lists, policy),
-        ).lastrowid  # fmt: skip
+            (
+                share.name,
+                share.path,
+                share.digest,
+                share.password,
+                share.creator,
+                share.created_ms,
+                share.expires_at_ms,
+                share.revision,
+                inode,
+                share.lists,
+                policy,
+            ),
+        ).lastrowid
         assert share_id is not None
         return share_id
 
@@ -287,8 +314,13 @@ def _validate_policy(path: str, policy: BucketPolicy | None, rules: Rules) -> No
 def _is_same_share(existing: Share, command: ShareCreate) -> bool:
     """Return True if the command would create the same share. A link's expiry differs on each retry, and is ignored."""
     same = (existing.name, existing.path, existing.digest, existing.password, existing.revision, existing.lists) == (
-        command.name, command.path, command.digest, command.password, command.revision, command.lists,
-    )  # fmt: skip
+        command.name,
+        command.path,
+        command.digest,
+        command.password,
+        command.revision,
+        command.lists,
+    )
     if command.digest is None:
         return same and command.expires_ms is None and existing.expires_at_ms is None and existing.policy is None
     return same and (command.expires_ms is None) == (existing.expires_at_ms is None)

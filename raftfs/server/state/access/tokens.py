@@ -280,9 +280,16 @@ def _load_from_row(db: sqlite3.Connection, row: Mapping[str, Any]) -> Token:
 
 def _token_from_row(row: Mapping[str, Any]) -> Token:
     token = Token(
-        row["id"], row["name"], decode_grants(row["grants"]), row["digest"], row["created_ms"], row["expires_at_ms"],
-        row["requests_per_s"], lineage=decode_lineage(row.get("lineage")), is_issuer=bool(row.get("is_issuer")),
-    )  # fmt: skip
+        row["id"],
+        row["name"],
+        decode_grants(row["grants"]),
+        row["digest"],
+        row["created_ms"],
+        row["expires_at_ms"],
+        row["requests_per_s"],
+        lineage=decode_lineage(row.get("lineage")),
+        is_issuer=bool(row.get("is_issuer")),
+    )
     if row.get("provider") is None:
         return token
     person = Person(row["provider"], row["subject"], row["display_name"])
@@ -292,9 +299,12 @@ def _token_from_row(row: Mapping[str, Any]) -> Token:
             lineage = [*lineage, Ancestor(person_ancestor_id(person))]
         return msgspec.structs.replace(token, creator=person, lineage=lineage)
     return msgspec.structs.replace(
-        token, person=person, is_session=row["kind"] == "session", is_workload=bool(row["is_workload"]),
+        token,
+        person=person,
+        is_session=row["kind"] == "session",
+        is_workload=bool(row["is_workload"]),
         lifetime_ms=row["lifetime_ms"],
-    )  # fmt: skip
+    )
 
 
 class Tokens:
@@ -487,5 +497,8 @@ def _is_same_token(existing: Token, command: TokenCreate) -> bool:
     if existing.person is not None or existing.has_changing_grants or existing.is_issuer != command.is_issuer:
         return False
     return (existing.grants, existing.digest, existing.requests_per_s, existing.expires_at_ms is None) == (
-        command.grants, command.digest, command.requests_per_s, command.expires_ms is None,
-    )  # fmt: skip
+        command.grants,
+        command.digest,
+        command.requests_per_s,
+        command.expires_ms is None,
+    )

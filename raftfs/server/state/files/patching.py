@@ -61,8 +61,9 @@ class FilePatcher:
         chunk_bytes, row_bytes = self._meta.rules.chunk_bytes, PATCH_ROW_BYTES_MAX
         rows = [
             (patch.offset + at, patch.data[at : at + row_bytes])
-            for patch in patches for at in range(0, len(patch.data), row_bytes)
-        ]  # fmt: skip
+            for patch in patches
+            for at in range(0, len(patch.data), row_bytes)
+        ]
         changed = {at - at % chunk_bytes for offset, data in rows for at in (offset, offset + len(data) - 1)}
         chunks = sum(
             not is_range_patched(self._db, series, INTEGER_MAX, start, start + chunk_bytes) for start in changed

@@ -259,9 +259,19 @@ class FileTree:
         self.record_name_change(chain[-1])
         written = FileRevision(revision)
         stat = Stat(
-            command.path, False, inode, size, written, created_ms, modified_ms, content_type, attributes, 0, version_id,
+            command.path,
+            False,
+            inode,
+            size,
+            written,
+            created_ms,
+            modified_ms,
+            content_type,
+            attributes,
+            0,
+            version_id,
             command.public,
-        )  # fmt: skip
+        )
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: SourceFile) -> None:

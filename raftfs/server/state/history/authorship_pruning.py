@@ -26,9 +26,11 @@ _MARK_RUNS: Final = (
     " (SELECT (SELECT max(revision) FROM authorship WHERE revision <= rev_from) FROM ({}))"
 )
 _INDEXED_REFERENCES: Final = (
-    ("version_past", "rev_to"), ("dirent_past", "rev_to"), ("locked_version", "rev_from"),
+    ("version_past", "rev_to"),
+    ("dirent_past", "rev_to"),
+    ("locked_version", "rev_from"),
     ("locked_version", "removed_at"),
-)  # fmt: skip
+)
 _KEPT_REFERENCES: Final = (
     ("kept_version", "rev_from"),
     ("withheld_version", "rev_from"),

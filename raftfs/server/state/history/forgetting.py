@@ -266,9 +266,14 @@ class VersionForgetter:
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
             f" WHERE {_IS_REQUESTED} AND +rev_from < :until AND rev_to > :since",
-            {"inode": binding.inode, "since": binding.since, "until": binding.until, "never": INTEGER_MAX,
-             "wanted": msgspec.json.encode(wanted).decode()},
-        )  # fmt: skip
+            {
+                "inode": binding.inode,
+                "since": binding.since,
+                "until": binding.until,
+                "never": INTEGER_MAX,
+                "wanted": msgspec.json.encode(wanted).decode(),
+            },
+        )
         return [_VersionAtPath(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
     def _was_ever_readable(self, span: _VersionAtPath) -> bool:

@@ -63,9 +63,17 @@ def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:
     for _, version, rules, totals, *times in list(_rows_in_effect(db, columns, "path = ?", path)):
         dated_after, set_ms, due_ms, late_ms, passed_ms = times
         return Lifecycle(
-            path, version, _decode_rules(rules), dated_after, set_ms, due_ms, late_ms, passed_ms,
-            totals and _decode_totals(totals), _is_paused(db, path),
-        )  # fmt: skip
+            path,
+            version,
+            _decode_rules(rules),
+            dated_after,
+            set_ms,
+            due_ms,
+            late_ms,
+            passed_ms,
+            totals and _decode_totals(totals),
+            _is_paused(db, path),
+        )
     return None
 
 

@@ -89,9 +89,14 @@ class ObjectLockGuard:
             self.versions.check_retention(lock.retention)
 
     def _put(
-        self, apply: Callable[[], Result], path: str, lock: ObjectLock | None, *, replaces_trees: bool,
+        self,
+        apply: Callable[[], Result],
+        path: str,
+        lock: ObjectLock | None,
+        *,
+        replaces_trees: bool,
         file_locks: Mapping[str, ObjectLock] = {},
-    ) -> Result:  # fmt: skip
+    ) -> Result:
         """Apply a command that puts a file or directory at ``path``. ``replaces_trees``: it may replace a directory.
         ``file_locks``: the locks of single files, which get these instead of ``lock``."""
         check_path(path, self._meta.rules)

@@ -32,9 +32,12 @@ def list_locked_versions(
         db, "path = :path AND since > :since ORDER BY since LIMIT :limit", path=path, since=since, limit=limit
     )
     rows += select_locked_rows(
-        db, "path > :after AND path < :end ORDER BY path, since LIMIT :limit",
-        after=max(path, f"{prefix}/"), end=f"{prefix}0", limit=limit - len(rows),
-    )  # fmt: skip
+        db,
+        "path > :after AND path < :end ORDER BY path, since LIMIT :limit",
+        after=max(path, f"{prefix}/"),
+        end=f"{prefix}0",
+        limit=limit - len(rows),
+    )
     found = [
         LockedVersion(
             namespace.to_stat(row.path, row.version), lock, row.since, row.until, row.read_revision(db, current)

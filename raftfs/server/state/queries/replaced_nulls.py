@@ -31,9 +31,14 @@ class ReplacedNulls:
     ``at``: the revision that is being read, after which a deletion of the bucket hides nothing."""
 
     def __init__(
-        self, db: sqlite3.Connection, history: PathHistory, path: str, versioning: Versioning,
-        settled: int = INTEGER_MAX, at: int = INTEGER_MAX,
-    ) -> None:  # fmt: skip
+        self,
+        db: sqlite3.Connection,
+        history: PathHistory,
+        path: str,
+        versioning: Versioning,
+        settled: int = INTEGER_MAX,
+        at: int = INTEGER_MAX,
+    ) -> None:
         self._db = db
         self._history = history
         self._path = path

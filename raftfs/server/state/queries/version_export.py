@@ -98,9 +98,15 @@ class VersionExport:
     """Reads one page. ``at`` and ``shown`` are as in ``SubtreeExport``; ``newest`` is the tree's revision."""
 
     def __init__(
-        self, db: StateConnection, request: VersionExportRequest, at: int | None, shown: int, newest: int,
-        lost: Container[int], standby_paths: Sequence[str],
-    ) -> None:  # fmt: skip
+        self,
+        db: StateConnection,
+        request: VersionExportRequest,
+        at: int | None,
+        shown: int,
+        newest: int,
+        lost: Container[int],
+        standby_paths: Sequence[str],
+    ) -> None:
         self._db = db
         self._request = request
         self._at = at

@@ -72,9 +72,12 @@ class Repacker:
     that raises has changed nothing and can be retried."""
 
     def __init__(
-        self, db: sqlite3.Connection, meta: StateMeta, packs: PackWriter,
+        self,
+        db: sqlite3.Connection,
+        meta: StateMeta,
+        packs: PackWriter,
         transaction: Callable[[], AbstractContextManager[object]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._db, self._meta, self._packs, self._transaction = db, meta, packs, transaction
         self._planned_packs: dict[int, _PackRecords] = {}  # the packs of this round, emptiest first
         self._scanned = self._scan_stop = 0  # the last content id scanned, and the last one to scan

@@ -14,8 +14,17 @@ from typing import Any, Final
 
 from raftfs.server.state.tables.name_prefetch import BATCH_MAX, NamePrefetcher, execute_with_list
 
-_COLUMN_COUNTS: Final = {"content": 2, "version": 8, "dirent": 4, "dirent_past": 7, "removal": 2, "event": 4,
-                         "name_end": 4, "outcome": 5, "authorship (revision, author, delayed)": 3}  # fmt: skip
+_COLUMN_COUNTS: Final = {
+    "content": 2,
+    "version": 8,
+    "dirent": 4,
+    "dirent_past": 7,
+    "removal": 2,
+    "event": 4,
+    "name_end": 4,
+    "outcome": 5,
+    "authorship (revision, author, delayed)": 3,
+}
 _ROWS_PER_INSERT: Final = 32  # one multi-row INSERT is much cheaper than several single-row ones
 _DELETE_NAMES: Final = "DELETE FROM dirent WHERE parent = ? AND name IN"
 

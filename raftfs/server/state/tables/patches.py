@@ -106,9 +106,10 @@ def find_unpatched_chunks(
     found = find_whole_chunks(db, content, start, stop, limit)
     reached = found[-1][0] + found[-1][1].length if len(found) == limit else stop
     return [
-        (content, offset, chunk) for offset, chunk in found
+        (content, offset, chunk)
+        for offset, chunk in found
         if patched is None or not is_range_patched(db, patched.series, patched.last, offset, offset + chunk.length)
-    ], reached  # fmt: skip
+    ], reached
 
 
 def read_content(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[ContentPiece]:
@@ -168,7 +169,8 @@ def _attach_or_apply_patches(pieces: list[ContentPiece], patches: list[Patch]) -
             over[number].append(patch)
             number += 1
     return [
-        piece._replace(patches=tuple(overlapping)) if piece.data is None
+        piece._replace(patches=tuple(overlapping))
+        if piece.data is None
         else piece._replace(data=apply_patches(piece.data, piece.offset, overlapping))
         for piece, overlapping in zip(pieces, over, strict=True)
-    ]  # fmt: skip
+    ]

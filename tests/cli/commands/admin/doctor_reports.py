@@ -17,8 +17,12 @@ def run_doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any
     ca = [] if cluster.ca is None else ["--ca", str(cluster.ca)]
     done = subprocess.run(
         [*raftfs_command(), "-e", cluster.url, *ca, "doctor", "--json", *options],
-        env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
-    )  # fmt: skip
+        env=raftfs_environment(),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)
 

@@ -86,8 +86,12 @@ def test_doctor_reports_frozen_and_dead_nodes_and_quorum_loss() -> None:
         cluster.kill(left)
         done = subprocess.run(
             [*raftfs_command(), "-e", cluster.url, "--timeout", "3", "doctor"],
-            env=raftfs_environment(), capture_output=True, text=True, timeout=120, check=False,
-        )  # fmt: skip
+            env=raftfs_environment(),
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
         assert (done.returncode, done.stdout) == (exit_codes.UNAVAILABLE, "")
 
 
@@ -181,17 +185,41 @@ def test_doctor_reports_clock_skew(tmp_path: Path) -> None:
 
 def fake_status(me: str, **changes: Any) -> ClusterStatus:
     members = [
-        {"id": f"n{i}", "url": f"http://n{i}", "peer": f"n{i}:1", "role": "leader" if i == 1 else "follower",
-         "reachable": True, "applied_index": 7, "lag": 0, "missing_chunks": 0, "formats": {"min": 1, "max": 1}}
+        {
+            "id": f"n{i}",
+            "url": f"http://n{i}",
+            "peer": f"n{i}:1",
+            "role": "leader" if i == 1 else "follower",
+            "reachable": True,
+            "applied_index": 7,
+            "lag": 0,
+            "missing_chunks": 0,
+            "formats": {"min": 1, "max": 1},
+        }
         for i in (1, 2, 3)
-    ]  # fmt: skip
+    ]
     checks = [{"name": "quorum", "ok": True, "text": "fine"}]
-    node = {"id": me, "version": "1", "time_ms": 1_000_000, "data_dir": "/d", "free_bytes": 2 * 10**9,
-            "total_bytes": 10**10, "checks": checks}  # fmt: skip
+    node = {
+        "id": me,
+        "version": "1",
+        "time_ms": 1_000_000,
+        "data_dir": "/d",
+        "free_bytes": 2 * 10**9,
+        "total_bytes": 10**10,
+        "checks": checks,
+    }
     values = {
-        "cluster_id": "c", "revision": 1, "term": 3, "leader": {"id": "n1", "url": "http://n1"}, "members": members,
-        "quorum": True, "state_hash": "aa", "applied_index": 7, "format": 1, "node": node,
-    }  # fmt: skip
+        "cluster_id": "c",
+        "revision": 1,
+        "term": 3,
+        "leader": {"id": "n1", "url": "http://n1"},
+        "members": members,
+        "quorum": True,
+        "state_hash": "aa",
+        "applied_index": 7,
+        "format": 1,
+        "node": node,
+    }
     for key, value in changes.items():
         where, _, field = key.partition("__")
         if not field:

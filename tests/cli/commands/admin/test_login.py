@@ -434,9 +434,12 @@ def test_personal_keys_work_with_webdav_and_s3_until_the_binding_is_deleted(
     assert raftfs("token", "list", "--personal") == raftfs("key", "list")
     assert sorted(line.split()[1] for line in raftfs("key", "list").out.splitlines()[1:]) == ["laptop", "rclone"]
     s3 = boto3.client(
-        "s3", endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"], region_name="us-east-1",
-        config=Config(proxies={}), **{name.lower(): value for name, value in variables.items()},
-    )  # fmt: skip
+        "s3",
+        endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"],
+        region_name="us-east-1",
+        config=Config(proxies={}),
+        **{name.lower(): value for name, value in variables.items()},
+    )
     (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}/team/drive"
     with running("webdav", "run", f"--listen=127.0.0.1:{port}") as gateway, closing(s3):

@@ -30,8 +30,9 @@ def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: 
         assert client.exists("/logs/index")
     listed = raftfs("rule", "list", "/logs/app").out.splitlines()
     assert [line.split() for line in listed[1:3]] == [
-        ["/logs", "app/", "app/*", "1s", "default"], ["/logs", "all", "*", ">1.0", "MiB", "never", "36h,", "keep", "2"]
-    ]  # fmt: skip
+        ["/logs", "app/", "app/*", "1s", "default"],
+        ["/logs", "all", "*", ">1.0", "MiB", "never", "36h,", "keep", "2"],
+    ]
     assert listed[-1].startswith("/logs: the last pass, at ")
     assert "1 file (5 B)" in raftfs("rule", "set", "/logs", "--expire", "1s", "--dry-run").out
     assert raftfs("rule", "remove", "/logs", "--dry-run").out.count("Would remove") == 2

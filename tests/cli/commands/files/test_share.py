@@ -51,10 +51,16 @@ def test_public_share_is_created_listed_and_revoked(raftfs: Raftfs) -> None:
 @pytest.mark.parametrize(
     "words",
     [
-        (), ("/photos", "--list"), ("--list", "--for", "7d"), ("/photos", "--for", "366d"), ("/photos", "--for", "0d"),
-        ("/photos", "--for", "soon"), ("/photos", "--public", "--password"), ("/no",),
+        (),
+        ("/photos", "--list"),
+        ("--list", "--for", "7d"),
+        ("/photos", "--for", "366d"),
+        ("/photos", "--for", "0d"),
+        ("/photos", "--for", "soon"),
+        ("/photos", "--public", "--password"),
+        ("/no",),
     ],
-)  # fmt: skip
+)
 def test_invalid_arguments_create_no_share(raftfs: Raftfs, words: tuple[str, ...]) -> None:
     assert raftfs("share", *words).code != 0
     assert raftfs("share", "--list").out == ""

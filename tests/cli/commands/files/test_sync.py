@@ -101,8 +101,9 @@ def test_diff_fails_if_a_local_file_cannot_be_compared(raftfs: Raftfs, photos: P
     assert raftfs("diff", "photos", "raftfs:/compared") == CliResult(1, "", message)
     done = raftfs("diff", "--json", "raftfs:/compared", "photos")
     assert (done.code, json.loads(done.out)["skipped"]) == (
-        1, [{"local": "photos/link", "detail": "photos/link: No such file or directory"}],
-    )  # fmt: skip
+        1,
+        [{"local": "photos/link", "detail": "photos/link: No such file or directory"}],
+    )
 
 
 @pytest.mark.deep

@@ -43,9 +43,12 @@ class Store:
         addresses = [f"--listen=127.0.0.1:{api}", f"--s3-listen=127.0.0.1:{self.s3_port}", f"--peer-port={peer}"]
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
-                [*raftfs_command(), "serve", "--dir=store", "--exit-with-stdin", *addresses, *options], cwd=folder,
-                env=raftfs_environment() | VARIABLES | variables, stdin=subprocess.PIPE, stderr=log,
-            )  # fmt: skip
+                [*raftfs_command(), "serve", "--dir=store", "--exit-with-stdin", *addresses, *options],
+                cwd=folder,
+                env=raftfs_environment() | VARIABLES | variables,
+                stdin=subprocess.PIPE,
+                stderr=log,
+            )
 
     def is_healthy(self) -> bool:
         assert self.process.poll() is None, self.log.read_text()
@@ -57,9 +60,13 @@ class Store:
     def s3(self, key: str = "my_app", secret: str = "first secret") -> Any:
         wait_until("the store is healthy", self.is_healthy)
         return boto3.client(
-            "s3", endpoint_url=self.s3_url, region_name="us-east-1", aws_access_key_id=key,
-            aws_secret_access_key=secret, config=Config(s3={"addressing_style": "path"}),
-        )  # fmt: skip
+            "s3",
+            endpoint_url=self.s3_url,
+            region_name="us-east-1",
+            aws_access_key_id=key,
+            aws_secret_access_key=secret,
+            config=Config(s3={"addressing_style": "path"}),
+        )
 
     def announced_s3_url(self) -> str:
         headers = {"Authorization": f"Bearer {Path(self.token[1:]).read_text().strip()}"}

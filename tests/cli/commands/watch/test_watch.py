@@ -41,8 +41,9 @@ def test_watch_prints_one_line_per_change(raftfs: Raftfs) -> None:
     raftfs("mv", "/shown/a b.txt", "/shown/c.txt")
     lines = raftfs("watch", "/shown", "--since", str(since), "--count", "2").out.splitlines()
     assert [line.split("  ")[2:] for line in lines] == [
-        ["created", "/shown/a b.txt"], ["renamed", "/shown/c.txt from /shown/a b.txt"]
-    ]  # fmt: skip
+        ["created", "/shown/a b.txt"],
+        ["renamed", "/shown/c.txt from /shown/a b.txt"],
+    ]
 
 
 def test_exec_runs_once_per_change_across_restarts(raftfs: Raftfs, home: Path) -> None:
@@ -86,8 +87,12 @@ def test_failed_command_is_retried_after_a_restart(raftfs: Raftfs, home: Path) -
         fs.write("/retried/e.txt", b"1")
         raftfs(*words, "1")
     assert [Path(line).name for line in (home / "notes").read_text().split()] == [
-        "c.txt", "a.pdf", "b.pdf", "d.txt", "e.txt"
-    ]  # fmt: skip
+        "c.txt",
+        "a.pdf",
+        "b.pdf",
+        "d.txt",
+        "e.txt",
+    ]
 
 
 def test_failed_command_is_retried_without_further_changes(home: Path) -> None:
@@ -175,7 +180,7 @@ def test_only_the_interrupted_command_is_run_again(home: Path) -> None:
                 exit_codes.CONFLICT,
                 "raftfs: another process is already running the same operation (a two-way sync of the same "
                 "directories, or a watch of the same path with the same command or URL)\n",
-            )  # fmt: skip
+            )
             process.send_signal(signal.SIGTERM)
             assert process.wait(30) == -signal.SIGTERM
     (home / "b").unlink()

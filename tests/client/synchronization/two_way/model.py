@@ -218,11 +218,18 @@ class SyncModel:
             self._forge_bookmark(home)
         before, untouchable = _visible_files(home), _protected_files(home)
         at, while_paused = self._rng.randint(4, 26), self._rng.choice([self._roll_back, self._roll_back, self._back_up])
-        result = self._run({
-            "url": self._store.url, "top": self._top, "home": str(home), "interruption": interruption, "at": at,
-            "hides_links": self._fault == "hides_links",
-            "options": {"exclude": [_EXCLUDE], "trash_days": int(self._fault != "no_trash"), **options},
-        }, while_paused)  # fmt: skip
+        result = self._run(
+            {
+                "url": self._store.url,
+                "top": self._top,
+                "home": str(home),
+                "interruption": interruption,
+                "at": at,
+                "hides_links": self._fault == "hides_links",
+                "options": {"exclude": [_EXCLUDE], "trash_days": int(self._fault != "no_trash"), **options},
+            },
+            while_paused,
+        )
         shown = {key: value for key, value in result.items() if value and key not in ("outcome", "trash")}
         self._log_event(f"run {result['outcome']}", home, interruption, at, options, shown)
         self._counts["merge"] += result.get("diverged", False)

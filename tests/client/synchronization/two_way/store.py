@@ -20,11 +20,14 @@ class RestorableStore:
         http, peer = free_ports(2)
         self.url, self._directory = f"http://127.0.0.1:{http}", directory
         self._config = NodeConfig(
-            id="n1", cluster_id="sync-tests", data_dir=directory / "data",
+            id="n1",
+            cluster_id="sync-tests",
+            data_dir=directory / "data",
             members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=self.url)],
-            times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200), **options,
+            times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+            **options,
             reserve_bytes=SMALL_RESERVE_BYTES,
-        )  # fmt: skip
+        )
 
     def __enter__(self) -> Self:
         self._thread = EventLoopThread()

@@ -17,9 +17,15 @@ from raftfs.models import Entry
 
 def observed_entry(path: str, revision: int, inode: int) -> EntryAtRevision:
     entry = Entry(
-        path=path, name=path.rpartition("/")[2], type="file" if inode else "directory", size=0, revision=revision,
-        created_ms=0, modified_ms=0, inode=inode,
-    )  # fmt: skip
+        path=path,
+        name=path.rpartition("/")[2],
+        type="file" if inode else "directory",
+        size=0,
+        revision=revision,
+        created_ms=0,
+        modified_ms=0,
+        inode=inode,
+    )
     return EntryAtRevision(entry, revision)
 
 

@@ -291,9 +291,11 @@ def test_append_is_saved_atomically(place: SharedDirectory) -> None:
         place.fs.write(f"{place.path}/{name}", b"x" * 1000)
         place.fs.write(f"{place.path}/source", b"x" * 1000 + record)  # its pages are read on demand
         with (
-            (place.there / "source").open("rb") as source, (place.here / name).open("ab", buffering=0) as file,
-            mmap.mmap(source.fileno(), 0, access=mmap.ACCESS_READ) as mapped, ThreadPoolExecutor(1) as pool,
-        ):  # fmt: skip
+            (place.there / "source").open("rb") as source,
+            (place.here / name).open("ab", buffering=0) as file,
+            mmap.mmap(source.fileno(), 0, access=mmap.ACCESS_READ) as mapped,
+            ThreadPoolExecutor(1) as pool,
+        ):
             mapped.madvise(mmap.MADV_RANDOM)
             assert mapped[0] == ord("x")
             writing = pool.submit(lambda: os.write(file.fileno(), memoryview(mapped)[1000:]))

@@ -34,10 +34,23 @@ class ModelCheckedFile:
         rng = self._rng
         if not self._files or rng.random() < 0.1:
             self._files.append(os.open(self._folder / "file", os.O_RDWR | rng.choice([0, 0, os.O_APPEND])))
-        rng.choice([
-            self._write, self._write, self._write, self._read, self._read, self._read_all, self._resize,
-            self._punch_hole, self._write_mapped, self._fsync, self._close, self._close, self._change_through_client,
-        ])()  # fmt: skip
+        rng.choice(
+            [
+                self._write,
+                self._write,
+                self._write,
+                self._read,
+                self._read,
+                self._read_all,
+                self._resize,
+                self._punch_hole,
+                self._write_mapped,
+                self._fsync,
+                self._close,
+                self._close,
+                self._change_through_client,
+            ]
+        )()
 
     def _random_range(self) -> tuple[int, int]:
         start = self._rng.choice([0, len(self.expected), self._rng.randrange(SIZE_MAX)])

@@ -165,8 +165,11 @@ def test_symlinks_and_fifos_work_but_hard_links_are_rejected(place: SharedDirect
     os.mkfifo(place.here / "pipe")
     assert stat.S_ISFIFO((place.there / "pipe").stat().st_mode)
     assert {entry.name: entry.is_symlink() for entry in os.scandir(place.there)} == {
-        "file": False, "link": True, "broken": True, "pipe": False,
-    }  # fmt: skip
+        "file": False,
+        "link": True,
+        "broken": True,
+        "pipe": False,
+    }
     with pytest.raises(PermissionError):
         os.link(place.here / "file", place.here / "second")
 

@@ -82,8 +82,9 @@ def test_interrupted_or_killed_waiter_gets_no_lock(place: SharedDirectory, end: 
         fcntl.lockf(holder, fcntl.LOCK_EX)
         with subprocess.Popen(
             [sys.executable, "-c", WAITER_SCRIPT, str(place.here / "file"), "0.5" if end == "signal" else "0"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-        ) as waiter:  # fmt: skip
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        ) as waiter:
             assert waiter.stdout is not None
             assert waiter.stdout.readline() == b"waits\n"
             if end == "signal":

@@ -63,11 +63,28 @@ class SingleMountCheck:
         """Run all steps, and raise Difference on a mismatch."""
         rng = self._rng
         steps = [
-            self._open, self._open, self._close, self._write, self._write, self._write, self._write, self._read,
-            self._resize, self._resize, self._truncate, self._punch_hole, self._allocate, self._copy,
-            self._write_mapped, self._sync, self._rename, self._remove, self._chmod_remotely, self._set_times_remotely,
+            self._open,
+            self._open,
+            self._close,
+            self._write,
+            self._write,
+            self._write,
+            self._write,
+            self._read,
+            self._resize,
+            self._resize,
+            self._truncate,
+            self._punch_hole,
+            self._allocate,
+            self._copy,
+            self._write_mapped,
+            self._sync,
+            self._rename,
+            self._remove,
+            self._chmod_remotely,
+            self._set_times_remotely,
             self._compare_contents,
-        ]  # fmt: skip
+        ]
         try:
             for _ in range(_STEPS):
                 rng.choice(steps)()
@@ -173,9 +190,10 @@ class SingleMountCheck:
         source = self._rng.choice(self._handles)
         number = os.fstat(source.local).st_ino
         targets = [
-            handle for handle in self._handles
+            handle
+            for handle in self._handles
             if os.fstat(handle.local).st_ino != number and handle.flags & (os.O_ACCMODE | os.O_APPEND) == os.O_RDWR
-        ]  # fmt: skip
+        ]
         if targets:
             target, (start, length), (offset, _) = self._rng.choice(targets), self._random_range(), self._random_range()
 
@@ -186,9 +204,7 @@ class SingleMountCheck:
             self._assert_same_result(f"copy {length} at {start} of {source.name} to {offset} of {target.name}", call)
 
     def _write_mapped(self) -> None:
-        usable = [
-            handle for handle in self._handles if handle.flags & os.O_ACCMODE and os.fstat(handle.local).st_size
-        ]  # fmt: skip
+        usable = [handle for handle in self._handles if handle.flags & os.O_ACCMODE and os.fstat(handle.local).st_size]
         if usable:
             handle = self._rng.choice(usable)
             start = self._rng.randrange(size := os.fstat(handle.local).st_size)

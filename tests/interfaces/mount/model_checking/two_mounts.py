@@ -202,8 +202,9 @@ class TwoMountCheck:
         size = max(1, int(len(self._expected) * self._rng.choice([0.1, 0.9, 1.0, 1.1, 2.0]))) % 20_000_000
         start = self._rng.randrange(min(size, len(self._expected)) or 1)
         steps: list[Callable[[], object]] = [
-            lambda: os.ftruncate(files[machine], size), lambda: os.pwrite(files[1 - machine], b"+", start)
-        ]  # fmt: skip
+            lambda: os.ftruncate(files[machine], size),
+            lambda: os.pwrite(files[1 - machine], b"+", start),
+        ]
         texts = [f"{machine}: truncates to {size}", f"{1 - machine}: writes 1 at {start}"]
         order = self._rng.choice([(0, 1), (1, 0)])
         for number in order:

@@ -15,16 +15,24 @@ SECRET = "planted"
 UNSUPPORTED_SETTINGS = ("GetBucketLogging",)
 OPERATION_NAMES = sorted(BY_NAME.keys() & set(MODEL.operation_names) | set(UNSUPPORTED_SETTINGS))
 DOCUMENTS: dict[str, Any] = {
-    "AccelerateConfiguration": {}, "BucketLoggingStatus": {}, "NotificationConfiguration": {},
+    "AccelerateConfiguration": {},
+    "BucketLoggingStatus": {},
+    "NotificationConfiguration": {},
     "CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]},
     "LifecycleConfiguration": {"Rules": [{"Status": "Enabled", "Prefix": "", "Expiration": {"Days": 1}}]},
-    "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": "0"}]}, "ObjectAttributes": ["ETag"],
-    "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}, "Tagging": {"TagSet": []},
-    "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
-    "Policy": '{"Statement": []}', "PublicAccessBlockConfiguration": {},
-    "ObjectLockConfiguration": {"ObjectLockEnabled": "Enabled"}, "Retention": {}, "LegalHold": {"Status": "OFF"},
+    "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": "0"}]},
+    "ObjectAttributes": ["ETag"],
+    "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]},
+    "Tagging": {"TagSet": []},
+    "RequestPaymentConfiguration": {"Payer": "BucketOwner"},
+    "VersioningConfiguration": {"Status": "Enabled"},
+    "Policy": '{"Statement": []}',
+    "PublicAccessBlockConfiguration": {},
+    "ObjectLockConfiguration": {"ObjectLockEnabled": "Enabled"},
+    "Retention": {},
+    "LegalHold": {"Status": "OFF"},
     "ServerSideEncryptionConfiguration": {"Rules": []},
-}  # fmt: skip
+}
 
 
 def call_all_operations(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str, int, str]]:
@@ -32,9 +40,14 @@ def call_all_operations(s3: Any, bucket: str, key: str, upload: str) -> Iterator
     responses: list[Any] = []
     s3.meta.events.register("after-call.s3", lambda http_response, **_: responses.append(http_response))
     values = {
-        **DOCUMENTS, "Bucket": bucket, "Key": key, "UploadId": upload, "PartNumber": 1,
-        "CopySource": {"Bucket": bucket, "Key": key}, "Delete": {"Objects": [{"Key": key}]},
-    }  # fmt: skip
+        **DOCUMENTS,
+        "Bucket": bucket,
+        "Key": key,
+        "UploadId": upload,
+        "PartNumber": 1,
+        "CopySource": {"Bucket": bucket, "Key": key},
+        "Delete": {"Objects": [{"Key": key}]},
+    }
     for name in OPERATION_NAMES:
         shape = MODEL.operation_model(name).input_shape
         arguments = {member: values[member] for member in {*shape.required_members, *DOCUMENTS} & set(shape.members)}

@@ -38,12 +38,14 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     digest = digest_of(root)
     assert digest is not None
     config = NodeConfig(
-        id="n1", cluster_id="revocation", data_dir=tmp_path_factory.mktemp("node") / "n1",
+        id="n1",
+        cluster_id="revocation",
+        data_dir=tmp_path_factory.mktemp("node") / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
         reserve_bytes=SMALL_RESERVE_BYTES,
         **({"auth": AuthConfig(root_tokens=[digest.hex()])} if request.param == "access control" else {}),
-    )  # fmt: skip
+    )
     token = None if request.param == "no access control" else root
     with ExitStack() as stack:
         thread, node = EventLoopThread(), Node(config)

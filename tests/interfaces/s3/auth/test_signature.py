@@ -37,8 +37,11 @@ def signed(method: str, target: str, seed: str, host: str = HOST, body: bytes = 
 EXAMPLES = [
     signed("GET", "/test.txt", "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41", range="bytes=0-9"),
     signed(
-        "PUT", "/test%24file.text", "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd",
-        date="Fri, 24 May 2013 00:00:00 GMT", x_amz_storage_class="REDUCED_REDUNDANCY",
+        "PUT",
+        "/test%24file.text",
+        "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd",
+        date="Fri, 24 May 2013 00:00:00 GMT",
+        x_amz_storage_class="REDUCED_REDUNDANCY",
         x_amz_content_sha256="44ce7dd67c959e0d3524ffac1771dfbba87d2b6b4b4e99e42034a8b803f8b072",
     ),
     signed("GET", "/?lifecycle", "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543"),
@@ -50,7 +53,7 @@ EXAMPLES = [
         "&X-Amz-Signature=aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404",
         {"host": HOST},
     ),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda one: f"{one.method} {one.raw_path}")
@@ -112,9 +115,11 @@ async def test_presigned_signature_is_not_valid_for_other_requests() -> None:
     original = request("GET", target, {"host": HOST})
     await signature_v4.authenticate(original, get_secret, NOW)
     for other in (
-        request("HEAD", target, {"host": HOST}), request("GET", f"/other{target}", {"host": HOST}),
-        request("GET", target, {"host": "other.s3.amazonaws.com"}), request("GET", f"{target}&a=b", {"host": HOST}),
-    ):  # fmt: skip
+        request("HEAD", target, {"host": HOST}),
+        request("GET", f"/other{target}", {"host": HOST}),
+        request("GET", target, {"host": "other.s3.amazonaws.com"}),
+        request("GET", f"{target}&a=b", {"host": HOST}),
+    ):
         assert await rejection_code(other) == "SignatureDoesNotMatch"
     assert await rejection_code(original, NOW + timedelta(days=2)) == "AccessDenied"
 
@@ -137,23 +142,36 @@ def chunked_body(signatures: tuple[str, ...], *trailer: str) -> bytes:
     lines = "".join(f"{line}\r\n" for line in trailer)
     first, second = DATA[:65536], DATA[65536:]
     return b"%s%s\r\n%s%s\r\n%s%s\r\n" % (
-        heads[0].encode(), first, heads[1].encode(), second, heads[2].encode(), lines.encode()
-    )  # fmt: skip
+        heads[0].encode(),
+        first,
+        heads[1].encode(),
+        second,
+        heads[2].encode(),
+        lines.encode(),
+    )
 
 
 def upload(body: bytes, *, trailer: bool) -> S3Request:
     """Build the chunked upload request from the AWS examples."""
     kind = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" + ("-TRAILER" if trailer else "")
     seed = (
-        "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e" if trailer
+        "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e"
+        if trailer
         else "4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9"
-    )  # fmt: skip
+    )
     more = {"x_amz_trailer": "x-amz-checksum-crc32c"} if trailer else {"content_length": "66824"}
     return signed(
-        "PUT", "/examplebucket/chunkObject.txt", seed, "s3.amazonaws.com", body, x_amz_content_sha256=kind,
-        content_encoding="aws-chunked", x_amz_decoded_content_length="66560", x_amz_storage_class="REDUCED_REDUNDANCY",
+        "PUT",
+        "/examplebucket/chunkObject.txt",
+        seed,
+        "s3.amazonaws.com",
+        body,
+        x_amz_content_sha256=kind,
+        content_encoding="aws-chunked",
+        x_amz_decoded_content_length="66560",
+        x_amz_storage_class="REDUCED_REDUNDANCY",
         **more,
-    )  # fmt: skip
+    )
 
 
 async def read(sent: S3Request) -> tuple[bytes, VerifiedBody]:

@@ -67,11 +67,16 @@ def test_anonymous_clients_can_only_read_current_public_objects(s3: Any, everybo
     assert everybody.get_object(Bucket=bucket, Key="k")["Body"].read() == b"public"
     assert error_code(everybody.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
     for call, which in (
-        (everybody.get_object, {"Key": "k", "VersionId": old}), (everybody.put_object, {"Key": "k"}),
-        (everybody.delete_object, {"Key": "k"}), (everybody.list_object_versions, {}), (everybody.get_bucket_acl, {}),
-        (everybody.put_bucket_acl, {"ACL": "private"}), (everybody.get_object_tagging, {"Key": "k"}),
-        (everybody.list_multipart_uploads, {}), (everybody.create_multipart_upload, {"Key": "k"}),
-    ):  # fmt: skip
+        (everybody.get_object, {"Key": "k", "VersionId": old}),
+        (everybody.put_object, {"Key": "k"}),
+        (everybody.delete_object, {"Key": "k"}),
+        (everybody.list_object_versions, {}),
+        (everybody.get_bucket_acl, {}),
+        (everybody.put_bucket_acl, {"ACL": "private"}),
+        (everybody.get_object_tagging, {"Key": "k"}),
+        (everybody.list_multipart_uploads, {}),
+        (everybody.create_multipart_upload, {"Key": "k"}),
+    ):
         assert error_code(call, Bucket=bucket, **which) in DENIED, call
     assert error_code(everybody.list_buckets) in DENIED
     assert error_code(everybody.get_object, Bucket=bucket, Key="k", ResponseContentType="text/html") == "InvalidRequest"

@@ -175,14 +175,19 @@ def expiration(response: Any, days: int, id: str) -> str:
 def test_responses_name_the_rule_that_expires_an_object_first(s3: Any, bucket: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     put_rules(
-        s3, bucket, rule("off", Status="Disabled", **ONE_DAY), rule('"ü"', Prefix="a/", Expiration={"Days": 9}),
+        s3,
+        bucket,
+        rule("off", Status="Disabled", **ONE_DAY),
+        rule('"ü"', Prefix="a/", Expiration={"Days": 9}),
         rule("tagged", Filter={"Tag": TAG}, Expiration={"Days": 3}),
         rule("large", Filter={"ObjectSizeGreaterThan": 2}, Expiration={"Days": 2}),
-    )  # fmt: skip
+    )
     for key, options, days, id in (
-        ("a/k", {}, 9, "%22%C3%BC%22"), ("a/k", {"Tagging": "kind=log"}, 3, "tagged"),
-        ("k", {"Body": b"123"}, 2, "large"), ("k", {"Body": bytes(5 << 20)}, 2, "large"),
-    ):  # fmt: skip
+        ("a/k", {}, 9, "%22%C3%BC%22"),
+        ("a/k", {"Tagging": "kind=log"}, 3, "tagged"),
+        ("k", {"Body": b"123"}, 2, "large"),
+        ("k", {"Body": bytes(5 << 20)}, 2, "large"),
+    ):
         which = {"Bucket": bucket, "Key": key}
         responses = [s3.put_object(**which, **options), s3.head_object(**which), s3.get_object(**which)]
         responses[-1]["Body"].read()
@@ -236,13 +241,17 @@ def test_rules_delete_what_they_select(short_days: Any, bucket: str) -> None:
     uploads = {key: s3.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"] for key in ("aborted", "other/")}
     noncurrent = {"NoncurrentDays": 1}
     put_rules(
-        s3, bucket, rule("a", Prefix="aged", **ONE_DAY), rule("b", Prefix="dated", Expiration={"Date": "2015-01-01"}),
-        rule("c", Prefix="disabled", Status="Disabled", **ONE_DAY), rule("d", Filter={"Tag": TAG}, **ONE_DAY),
+        s3,
+        bucket,
+        rule("a", Prefix="aged", **ONE_DAY),
+        rule("b", Prefix="dated", Expiration={"Date": "2015-01-01"}),
+        rule("c", Prefix="disabled", Status="Disabled", **ONE_DAY),
+        rule("d", Filter={"Tag": TAG}, **ONE_DAY),
         rule("e", Prefix="m", NoncurrentVersionExpiration=noncurrent, Expiration={"ExpiredObjectDeleteMarker": True}),
         rule("f", Filter={"Tag": OTHER_TAG}, NoncurrentVersionExpiration=noncurrent | {"NewerNoncurrentVersions": 1}),
         rule("g", Prefix="ab", AbortIncompleteMultipartUpload={"DaysAfterInitiation": 1}),
         rule("h", Prefix="u", Expiration={"Days": 1000}),
-    )  # fmt: skip
+    )
 
     def listed() -> list[list[str]]:
         found = s3.list_object_versions(Bucket=bucket) | s3.list_multipart_uploads(Bucket=bucket)

@@ -60,9 +60,7 @@ def test_listing_matches_the_model_for_any_prefix_delimiter_and_start(s3: Any, f
 @pytest.mark.parametrize("call", ["list_objects", "list_objects_v2", "list_object_versions"])
 def test_paginated_listing_is_complete_for_any_page_size(s3: Any, full: str, call: str) -> None:
     for delimiter, size in product(("", "/", "b"), (1, 2, 5)):
-        pages = s3.get_paginator(call).paginate(
-            Bucket=full, Delimiter=delimiter, PaginationConfig={"PageSize": size}
-        )  # fmt: skip
+        pages = s3.get_paginator(call).paginate(Bucket=full, Delimiter=delimiter, PaginationConfig={"PageSize": size})
         found = [
             name
             for page in pages

@@ -96,9 +96,14 @@ def test_a_new_bucket_does_not_show_the_history_of_an_earlier_one(s3: Any, bucke
 def test_invalid_configurations_are_rejected(s3: Any, locked: str) -> None:
     period = (400, "InvalidRetentionPeriod")
     for default, expected in (
-        ({"Days": 1, "Years": 1}, MALFORMED), ({}, MALFORMED), ({"Mode": "governance", "Days": 1}, MALFORMED),
-        ({"Days": 0}, period), ({"Years": -1}, period), ({"Years": 101}, period), ({"Days": 10**30}, period),
-    ):  # fmt: skip
+        ({"Days": 1, "Years": 1}, MALFORMED),
+        ({}, MALFORMED),
+        ({"Mode": "governance", "Days": 1}, MALFORMED),
+        ({"Days": 0}, period),
+        ({"Years": -1}, period),
+        ({"Years": 101}, period),
+        ({"Days": 10**30}, period),
+    ):
         sent = configuration(**{"Mode": "GOVERNANCE", **default})
         assert failure(s3.put_object_lock_configuration, Bucket=locked, **sent) == expected, default
     for document in ({"ObjectLockEnabled": "Disabled"}, {}, {"ObjectLockEnabled": "Enabled", "Rule": {}}):
@@ -126,11 +131,15 @@ def test_a_bucket_without_object_lock_rejects_locks(s3: Any, bucket: str) -> Non
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")
     which = {"Bucket": bucket, "Key": "k"}
     for call, arguments in (
-        (s3.get_object_retention, {}), (s3.put_object_retention, retention("GOVERNANCE", LATE)),
-        (s3.get_object_legal_hold, {}), (s3.put_object_legal_hold, {"LegalHold": {"Status": "ON"}}),
-        (s3.put_object, GOVERNED), (s3.put_object, HELD), (s3.create_multipart_upload, HELD),
+        (s3.get_object_retention, {}),
+        (s3.put_object_retention, retention("GOVERNANCE", LATE)),
+        (s3.get_object_legal_hold, {}),
+        (s3.put_object_legal_hold, {"LegalHold": {"Status": "ON"}}),
+        (s3.put_object, GOVERNED),
+        (s3.put_object, HELD),
+        (s3.create_multipart_upload, HELD),
         (s3.copy_object, {"CopySource": which, "MetadataDirective": "REPLACE", **GOVERNED}),
-    ):  # fmt: skip
+    ):
         assert failure(call, **which, **arguments) == INVALID, call
         assert failure(call, Bucket="no-such", Key="k", **arguments) == (404, "NoSuchBucket"), call
     assert s3.get_object(**which)["Body"].read() == b"old"
@@ -148,9 +157,10 @@ def test_every_kind_of_upload_sets_the_lock(s3: Any, locked: str) -> None:
     part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
     fields = {
-        "x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": "2140-01-01T01:00:00+01:00",
+        "x-amz-object-lock-mode": "GOVERNANCE",
+        "x-amz-object-lock-retain-until-date": "2140-01-01T01:00:00+01:00",
         "x-amz-object-lock-legal-hold": "ON",
-    }  # fmt: skip
+    }
     form = s3.generate_presigned_post(locked, "form", fields, [{name: value} for name, value in fields.items()])
     assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("f", b"x")}).status == 204
     for key in ("small", "new/directory", "large", "copy", "parts", "form"):
@@ -165,9 +175,12 @@ def test_every_kind_of_upload_sets_the_lock(s3: Any, locked: str) -> None:
 def test_invalid_locks_are_rejected_before_anything_is_written(endpoint: Endpoint, s3: Any, locked: str) -> None:
     past = datetime(2020, 1, 1, tzinfo=UTC)
     for lock in (
-        {"ObjectLockMode": "GOVERNANCE"}, {"ObjectLockRetainUntilDate": LATE}, GOVERNED | {"ObjectLockMode": "STRICT"},
-        GOVERNED | {"ObjectLockRetainUntilDate": past}, {"ObjectLockLegalHoldStatus": "YES"},
-    ):  # fmt: skip
+        {"ObjectLockMode": "GOVERNANCE"},
+        {"ObjectLockRetainUntilDate": LATE},
+        GOVERNED | {"ObjectLockMode": "STRICT"},
+        GOVERNED | {"ObjectLockRetainUntilDate": past},
+        {"ObjectLockLegalHoldStatus": "YES"},
+    ):
         assert failure(s3.put_object, Bucket=locked, Key="k", **lock) == (400, "InvalidArgument"), lock
     for date in ("tomorrow", "2140-01-01", "9999-12-31T23:59:59-10:00"):
         headers = {"x_amz_object_lock_mode": "GOVERNANCE", "x_amz_object_lock_retain_until_date": date}
@@ -325,10 +338,11 @@ def test_a_writer_can_add_protection_but_not_remove_it(endpoint: Endpoint, s3: A
     assert lock_fields(writer.get_object_lock_configuration(Bucket=locked)) == configuration()
     writer.put_object_retention(**held, **retention("GOVERNANCE", LATE), **BYPASS)
     for call, arguments in (
-        (writer.delete_object, governed | BYPASS), (writer.put_object_retention, governed | BYPASS | {"Retention": {}}),
+        (writer.delete_object, governed | BYPASS),
+        (writer.put_object_retention, governed | BYPASS | {"Retention": {}}),
         (writer.put_object_legal_hold, held | {"LegalHold": {"Status": "OFF"}}),
         (writer.put_object_lock_configuration, {"Bucket": locked, **configuration(Mode="GOVERNANCE", Days=1)}),
-    ):  # fmt: skip
+    ):
         assert failure(call, **arguments) == DENIED, call
     writer.delete_object(**free, **BYPASS)
     assert len(list_history(s3, locked)) == 2

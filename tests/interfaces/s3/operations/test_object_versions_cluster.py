@@ -33,10 +33,13 @@ def cluster() -> Iterator[LocalCluster]:
 def s3(cluster: LocalCluster) -> Any:
     environment = cluster.s3_environment
     return boto3.client(
-        "s3", endpoint_url=environment["AWS_ENDPOINT_URL"], region_name="us-east-1",
-        aws_access_key_id=environment["AWS_ACCESS_KEY_ID"], aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
+        "s3",
+        endpoint_url=environment["AWS_ENDPOINT_URL"],
+        region_name="us-east-1",
+        aws_access_key_id=environment["AWS_ACCESS_KEY_ID"],
+        aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
         config=Config(retries={"max_attempts": 0}, read_timeout=120),
-    )  # fmt: skip
+    )
 
 
 def versioned_bucket(s3: Any, name: str) -> str:

@@ -18,9 +18,14 @@ KEY = "a/b c+ü&%20.txt"
 
 def test_object_can_be_put_read_and_deleted_with_its_attributes(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     put = s3.put_object(
-        Bucket=bucket, Key=KEY, Body=b"hello", ContentType="text/x", CacheControl="no-store", Metadata={"who": "me"},
+        Bucket=bucket,
+        Key=KEY,
+        Body=b"hello",
+        ContentType="text/x",
+        CacheControl="no-store",
+        Metadata={"who": "me"},
         Tagging="a=b%20c",
-    )  # fmt: skip
+    )
     assert put["ETag"] == '"5d41402abc4b2a76b9719d911017c592"'
     got = s3.get_object(Bucket=bucket, Key=KEY)
     assert got["Body"].read() == b"hello"
@@ -102,8 +107,13 @@ def test_multipart_completion_validates_parts_and_is_idempotent(s3: Any, bucket:
 
 def test_keys_that_cannot_be_paths_are_rejected(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="a/b")
-    for key, expected in (("a//b", "InvalidArgument"), ("a/../b", "InvalidArgument"), ("a", "InvalidRequest"),
-                          ("a/b/c", "InvalidRequest"), (256 * "x", "KeyTooLongError")):  # fmt: skip
+    for key, expected in (
+        ("a//b", "InvalidArgument"),
+        ("a/../b", "InvalidArgument"),
+        ("a", "InvalidRequest"),
+        ("a/b/c", "InvalidRequest"),
+        (256 * "x", "KeyTooLongError"),
+    ):
         assert error_code(s3.put_object, Bucket=bucket, Key=key) == expected
     s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a//b"}, {"Key": "a/b/c"}]})
 

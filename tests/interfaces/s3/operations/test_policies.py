@@ -93,9 +93,12 @@ def test_patterns_and_prefix_conditions_apply_as_on_minio(
     endpoint: Endpoint, s3: Any, filled: str, pattern: str, condition: Any, keys: set[str], prefixes: set[str]
 ) -> None:
     put_policy(
-        s3, filled, allow(["s3:GetBucketLocation"], filled), allow(["s3:ListBucket"], filled, Condition=condition),
+        s3,
+        filled,
+        allow(["s3:GetBucketLocation"], filled),
+        allow(["s3:ListBucket"], filled, Condition=condition),
         allow(["s3:GetObject"], f"{filled}/{pattern}"),
-    )  # fmt: skip
+    )
     assert (readable(endpoint, filled), listable(endpoint, filled)) == (keys, prefixes)
     assert status(f"{endpoint.url}/{filled}?location") == 200
     for query in ("", "&marker=a", "&marker=dis", "&delimiter=t"):

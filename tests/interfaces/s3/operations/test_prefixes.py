@@ -20,9 +20,11 @@ PREFIXES = [
 ]  # fmt: skip
 MARKERS = ["/", "/users/1/photo", "users//", "users//2", "users/.", "users/1/", "users/1//", "users/1/photo/", "top/"]
 LISTINGS = {
-    "list_objects": ("Contents", "Marker"), "list_objects_v2": ("Contents", "StartAfter"),
-    "list_object_versions": ("Versions", "KeyMarker"), "list_multipart_uploads": ("Uploads", "KeyMarker"),
-}  # fmt: skip
+    "list_objects": ("Contents", "Marker"),
+    "list_objects_v2": ("Contents", "StartAfter"),
+    "list_object_versions": ("Versions", "KeyMarker"),
+    "list_multipart_uploads": ("Uploads", "KeyMarker"),
+}
 
 
 def keys_in(s3: Any, bucket: str) -> list[str]:
@@ -54,9 +56,10 @@ def test_listings_match_the_model(s3: Any, bucket: str, listing: str, versioning
         (s3.create_multipart_upload if "uploads" in listing else s3.put_object)(Bucket=bucket, Key=key)
     field, marker_name = LISTINGS[listing]
     cases = [
-        *itertools.product(PREFIXES, ("", "/"), [""]), *itertools.product(("", "users/"), [""], MARKERS),
+        *itertools.product(PREFIXES, ("", "/"), [""]),
+        *itertools.product(("", "users/"), [""], MARKERS),
         *itertools.product(("", "users//", "/"), ("//", "s/", "o"), [""]),
-    ]  # fmt: skip
+    ]
     for prefix, delimiter, marker in cases:
         page = getattr(s3, listing)(Bucket=bucket, Prefix=prefix, Delimiter=delimiter, **{marker_name: marker})
         found = [one["Key"] for one in page.get(field, [])] + [one["Prefix"] for one in page.get("CommonPrefixes", [])]

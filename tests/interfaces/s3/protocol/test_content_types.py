@@ -54,9 +54,12 @@ def test_malformed_content_types_cause_no_server_error(
         assert endpoint.fs.read(path).startswith(b"abc")
         endpoint.fs.stat(path)
     for url, method, target in (
-        (node, "POST", "/v1/transactions"), (node, "PATCH", f"/v1/files{path}"), (node, "POST", link),
-        (webdav, "PROPFIND", path), (endpoint.url, "POST", f"/{bucket}"),
-    ):  # fmt: skip
+        (node, "POST", "/v1/transactions"),
+        (node, "PATCH", f"/v1/files{path}"),
+        (node, "POST", link),
+        (webdav, "PROPFIND", path),
+        (endpoint.url, "POST", f"/{bucket}"),
+    ):
         check(url, method, target, json.dumps({"if": [{"path": path}]}).encode(), Content_Type=content_type)
 
 

@@ -50,9 +50,11 @@ def place(
     endpoint: Endpoint, s3: Any, webdav: str, bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> TargetFile:
     for name, value in {
-        "RAFTFS_ENDPOINTS": endpoint.fs.options.endpoints[0], "RAFTFS_TOKEN": endpoint.fs.options.token or "",
-        "VISUAL": "sed -i s/old/new/", "XDG_STATE_HOME": str(tmp_path / "state"),
-    }.items():  # fmt: skip
+        "RAFTFS_ENDPOINTS": endpoint.fs.options.endpoints[0],
+        "RAFTFS_TOKEN": endpoint.fs.options.token or "",
+        "VISUAL": "sed -i s/old/new/",
+        "XDG_STATE_HOME": str(tmp_path / "state"),
+    }.items():
         monkeypatch.setenv(name, value)
     (tmp_path / "local").mkdir()
     (tmp_path / "local/f").write_bytes(b"new")

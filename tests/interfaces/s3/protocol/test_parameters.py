@@ -21,12 +21,20 @@ from tests.interfaces.s3.protocol.service_model import MODEL
 
 OPERATIONS = sorted(BY_NAME.keys() & set(MODEL.operation_names))  # the model lacks POST forms and MinIO's operations
 HARMLESS_HEADERS = {
-    "amz-sdk-invocation-id": "6c4b", "amz-sdk-request": "attempt=1; max=3", "x-amz-date": "20260131T000000Z",
-    "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-user-agent": "aws-sdk-js/3.9", "x-amz-sdk-invocation-id": "6c",
-    "x-amz-request-payer": "requester", "X-Amzn-Trace-Id": "Root=1", "User-Agent": "x", "Accept-Encoding": "identity",
-    "x-amz-server-side-encryption-bucket-key-enabled": "false", "x-amz-expected-bucket-owner": "raftfs",
+    "amz-sdk-invocation-id": "6c4b",
+    "amz-sdk-request": "attempt=1; max=3",
+    "x-amz-date": "20260131T000000Z",
+    "x-amz-content-sha256": "UNSIGNED-PAYLOAD",
+    "x-amz-user-agent": "aws-sdk-js/3.9",
+    "x-amz-sdk-invocation-id": "6c",
+    "x-amz-request-payer": "requester",
+    "X-Amzn-Trace-Id": "Root=1",
+    "User-Agent": "x",
+    "Accept-Encoding": "identity",
+    "x-amz-server-side-encryption-bucket-key-enabled": "false",
+    "x-amz-expected-bucket-owner": "raftfs",
     "x-amz-api-version": "2006-03-01",
-}  # fmt: skip
+}
 """Headers that programs send and that request nothing unsupported."""
 
 
@@ -35,9 +43,10 @@ def members(operation: str, location: str) -> set[str]:
     shape = MODEL.operation_model(operation).input_shape
     found = {} if shape is None else shape.members
     return {
-        one.serialization["name"] for one in found.values()
+        one.serialization["name"]
+        for one in found.values()
         if one.serialization.get("location") in (location, f"{location}s")
-    }  # fmt: skip
+    }
 
 
 def request(operation: str, headers: dict[str, str] | None = None, query: str = "") -> S3Request:
@@ -106,9 +115,15 @@ def test_headers_of_other_operations_are_ignored(operation: str) -> None:
     if MODEL.operation_model(operation).http["method"] in ("GET", "HEAD"):
         assert not rejected
     changes_the_write = (
-        "if-", "x-amz-if-", "x-amz-checksum-xxhash", "x-amz-server-side-encryption", "x-amz-grant-write",
-        "x-amz-copy-source-range", "x-amz-rename-source", "x-amz-write-offset-bytes",
-    )  # fmt: skip
+        "if-",
+        "x-amz-if-",
+        "x-amz-checksum-xxhash",
+        "x-amz-server-side-encryption",
+        "x-amz-grant-write",
+        "x-amz-copy-source-range",
+        "x-amz-rename-source",
+        "x-amz-write-offset-bytes",
+    )
     assert [name for name in rejected if not name.startswith(changes_the_write)] == []
 
 
@@ -150,9 +165,19 @@ def test_every_subresource_of_the_model_is_known() -> None:
 
 @pytest.mark.parametrize("operation", ["PutObject", "CopyObject", "DeleteObject", "CreateBucket", "DeleteBucket"])
 @pytest.mark.parametrize(
-    "query", ["tomorrow", "tomorrow=", "a=1&tomorrow", "restore", "Tagging=1", "uploadid=1", "partNumber=1",
-              "versionid=1", "If-Match=1"],
-)  # fmt: skip
+    "query",
+    [
+        "tomorrow",
+        "tomorrow=",
+        "a=1&tomorrow",
+        "restore",
+        "Tagging=1",
+        "uploadid=1",
+        "partNumber=1",
+        "versionid=1",
+        "If-Match=1",
+    ],
+)
 def test_unknown_subresource_is_not_treated_as_an_ordinary_write(operation: str, query: str) -> None:
     assert query.rpartition("&")[2].partition("=")[0] in rejection_message(request(operation, query=query))
 
@@ -165,12 +190,18 @@ def test_a_second_subresource_is_rejected() -> None:
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_supported_names_all_exist_in_the_model(operation: str) -> None:
     extra = {
-        "if-match", "if-none-match",  # minio-go sends them with CreateMultipartUpload
+        "if-match",
+        "if-none-match",  # minio-go sends them with CreateMultipartUpload
         "x-amz-server-side-encryption",  # MinIO's SDKs repeat it in later requests of a multipart upload
         "?encoding-type",  # other stores support it for ListParts
-        "x-amz-meta-", "x-amz-checksum", "x-amz-checksum-algorithm", "x-amz-checksum-type",  # sent by older SDKs
-        "?metadata", "x-minio-force-delete", "x-amz-tagging-directive",  # MinIO's extensions
-    }  # fmt: skip
+        "x-amz-meta-",
+        "x-amz-checksum",
+        "x-amz-checksum-algorithm",
+        "x-amz-checksum-type",  # sent by older SDKs
+        "?metadata",
+        "x-minio-force-delete",
+        "x-amz-tagging-directive",  # MinIO's extensions
+    }
     known = {name.lower() for name in members(operation, "header")}
     known |= {f"?{name}" for name in members(operation, "querystring")} | extra
     assert set(BY_NAME[operation].accepts.split()) <= known
@@ -250,9 +281,15 @@ def test_conflicting_repeated_parameters_and_elements_are_rejected() -> None:
 
 @pytest.mark.parametrize(
     ("operation", "name"),
-    [("PutObject", "If-Modified-Since"), ("PutObject", "Content-Range"), ("DeleteObject", "If-None-Match"),
-     ("CreateBucket", "If-None-Match"), ("DeleteBucket", "If-Match"), ("PutObjectTagging", "If-Match")],
-)  # fmt: skip
+    [
+        ("PutObject", "If-Modified-Since"),
+        ("PutObject", "Content-Range"),
+        ("DeleteObject", "If-None-Match"),
+        ("CreateBucket", "If-None-Match"),
+        ("DeleteBucket", "If-Match"),
+        ("PutObjectTagging", "If-Match"),
+    ],
+)
 def test_unsupported_conditions_on_writes_are_rejected(operation: str, name: str) -> None:
     assert name in rejection_message(request(operation, {name: "*"}))
 

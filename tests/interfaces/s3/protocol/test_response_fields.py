@@ -60,11 +60,21 @@ def made(s3: Any, bucket: str, parts: list[bytes]) -> dict[str, Any]:
     s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     which = {"Bucket": bucket, "Key": "d/k"}
     created = s3.create_multipart_upload(
-        **which, ChecksumAlgorithm="SHA256", Metadata={"a": "b"}, Tagging="a=b", CacheControl="c", ContentEncoding="e",
-        ContentDisposition="d", ContentLanguage="l", Expires="Thu, 01 Jan 2032 00:00:00 GMT", ContentType="t/t",
-        WebsiteRedirectLocation="/w", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate="2140-01-01T00:00:00Z",
+        **which,
+        ChecksumAlgorithm="SHA256",
+        Metadata={"a": "b"},
+        Tagging="a=b",
+        CacheControl="c",
+        ContentEncoding="e",
+        ContentDisposition="d",
+        ContentLanguage="l",
+        Expires="Thu, 01 Jan 2032 00:00:00 GMT",
+        ContentType="t/t",
+        WebsiteRedirectLocation="/w",
+        ObjectLockMode="GOVERNANCE",
+        ObjectLockRetainUntilDate="2140-01-01T00:00:00Z",
         ObjectLockLegalHoldStatus="ON",
-    )  # fmt: skip
+    )
     which["UploadId"] = created["UploadId"]
     sent = [
         s3.upload_part(**which, PartNumber=number, Body=data, ChecksumAlgorithm="SHA256")
@@ -178,11 +188,12 @@ def test_precondition_failure_names_the_failed_condition(s3: Any, bucket: str) -
         (s3.copy_object, {"CopySource": source, "CopySourceIfMatch": '"0"'}, "x-amz-copy-source-If-Match"),
         (s3.copy_object, {"CopySource": source, "CopySourceIfNoneMatch": etag}, "x-amz-copy-source-If-None-Match"),
         (
-            s3.copy_object, {"CopySource": source, "CopySourceIfModifiedSince": later},
+            s3.copy_object,
+            {"CopySource": source, "CopySourceIfModifiedSince": later},
             "x-amz-copy-source-If-Modified-Since",
         ),
         (s3.copy_object, {"CopySource": source, "StorageClass": "STANDARD", "IfNoneMatch": "*"}, "If-None-Match"),
-    ):  # fmt: skip
+    ):
         with pytest.raises(ClientError) as caught:
             call(**which, **arguments)
         error = caught.value.response["Error"]

@@ -108,9 +108,11 @@ def send(endpoint: Endpoint, target: str, headers: list[tuple[str, str]]) -> int
 
 def test_repeated_headers_are_joined_with_commas(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     lines: list[tuple[str, str]] = [
-        ("Cache-Control", "no-cache"), ("Cache-Control", "private"), ("Content-Encoding", "aws-chunked"),
+        ("Cache-Control", "no-cache"),
+        ("Cache-Control", "private"),
+        ("Content-Encoding", "aws-chunked"),
         ("Content-Encoding", "gzip"),
-    ]  # fmt: skip
+    ]
     assert send(endpoint, f"/{bucket}/k", lines) == 200
     found = s3.head_object(Bucket=bucket, Key="k")
     assert (found["CacheControl"], found["ContentEncoding"]) == ("no-cache, private", "gzip")
@@ -122,11 +124,16 @@ def test_repeated_headers_are_joined_with_commas(endpoint: Endpoint, s3: Any, bu
 def test_form_fields_act_like_the_headers_of_the_same_name(s3: Any, bucket: str) -> None:
     right, wrong = (base64.b64encode(hashlib.sha256(data).digest()).decode() for data in (b"hello", b"other"))
     for fields, status in (
-        ({"x-amz-checksum-sha256": right}, 204), ({"x-amz-checksum-sha256": wrong}, 400), ({"If-None-Match": "*"}, 412),
-        ({"x-amz-server-side-encryption": "AES256"}, 501), ({"If-Unmodified-Since": "1"}, 501),
-        ({"acl": "public-read-write"}, 400), ({"acl": "public-read"}, 204),
-        ({"name": "a field of the page"}, 204), ({"x-amz-of-tomorrow": "1"}, 204),
-    ):  # fmt: skip
+        ({"x-amz-checksum-sha256": right}, 204),
+        ({"x-amz-checksum-sha256": wrong}, 400),
+        ({"If-None-Match": "*"}, 412),
+        ({"x-amz-server-side-encryption": "AES256"}, 501),
+        ({"If-Unmodified-Since": "1"}, 501),
+        ({"acl": "public-read-write"}, 400),
+        ({"acl": "public-read"}, 204),
+        ({"name": "a field of the page"}, 204),
+        ({"x-amz-of-tomorrow": "1"}, 204),
+    ):
         conditions = [{name: value} for name, value in fields.items()]
         form = s3.generate_presigned_post(bucket, "k", Fields=dict(fields), Conditions=conditions)
         sent = {**form["fields"], "file": ("f", b"hello")}

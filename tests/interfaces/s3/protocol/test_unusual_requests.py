@@ -55,9 +55,12 @@ def test_checksum_sent_at_multipart_completion_is_verified(
 
     def complete(value: str) -> Any:
         return s3.complete_multipart_upload(
-            **which, MultipartUpload={"Parts": parts}, ChecksumType=kind, MpuObjectSize=sum(map(len, PARTS)),
+            **which,
+            MultipartUpload={"Parts": parts},
+            ChecksumType=kind,
+            MpuObjectSize=sum(map(len, PARTS)),
             **{f"Checksum{algorithm}": value},
-        )  # fmt: skip
+        )
 
     with pytest.raises(ClientError, match="BadDigest"):
         complete(base64.b64encode(bytes(len(digest))).decode())
@@ -69,9 +72,10 @@ def test_settings_can_be_written_back_as_they_were_read(s3: Any, bucket: str) ->
     s3.put_object(Bucket=bucket, Key="k")
     s3.put_object(Bucket=bucket, Key="d/")
     for read, write, which in (
-        (s3.get_bucket_acl, s3.put_bucket_acl, {}), (s3.get_object_acl, s3.put_object_acl, {"Key": "k"}),
+        (s3.get_bucket_acl, s3.put_bucket_acl, {}),
+        (s3.get_object_acl, s3.put_object_acl, {"Key": "k"}),
         (s3.get_object_acl, s3.put_object_acl, {"Key": "d/"}),
-    ):  # fmt: skip
+    ):
         found = read(Bucket=bucket, **which)
         policy = {"Owner": found["Owner"], "Grants": found["Grants"]}
         write(Bucket=bucket, **which, AccessControlPolicy=policy)
@@ -82,10 +86,11 @@ def test_settings_can_be_written_back_as_they_were_read(s3: Any, bucket: str) ->
     rules = s3.get_bucket_ownership_controls(Bucket=bucket)["OwnershipControls"]
     s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=rules)
     for name, setting in (
-        ("request_payment", "RequestPaymentConfiguration"), ("logging", "BucketLoggingStatus"),
+        ("request_payment", "RequestPaymentConfiguration"),
+        ("logging", "BucketLoggingStatus"),
         ("notification_configuration", "NotificationConfiguration"),
         ("accelerate_configuration", "AccelerateConfiguration"),
-    ):  # fmt: skip
+    ):
         found = getattr(s3, f"get_bucket_{name}")(Bucket=bucket)
         del found["ResponseMetadata"]
         getattr(s3, f"put_bucket_{name}")(Bucket=bucket, **{setting: found})
@@ -118,9 +123,12 @@ def test_copy_accepts_directory_keys_and_self_copies_that_change_something(s3: A
     onto = {"Bucket": bucket, "Key": "k +", "CopySource": f"{bucket}/k +"}
     assert error_code(s3.copy_object, **onto) == "InvalidRequest"
     for change in (
-        {"StorageClass": "STANDARD"}, {"MetadataDirective": "REPLACE", "Metadata": {"a": "b"}},
-        {"TaggingDirective": "REPLACE"}, {"ChecksumAlgorithm": "SHA256"}, {"WebsiteRedirectLocation": "/v"},
-    ):  # fmt: skip
+        {"StorageClass": "STANDARD"},
+        {"MetadataDirective": "REPLACE", "Metadata": {"a": "b"}},
+        {"TaggingDirective": "REPLACE"},
+        {"ChecksumAlgorithm": "SHA256"},
+        {"WebsiteRedirectLocation": "/v"},
+    ):
         copied = s3.copy_object(**onto, **change)
         found = s3.head_object(Bucket=bucket, Key="k +", ChecksumMode="ENABLED")
         assert (found["VersionId"], found["Metadata"]) == (copied["VersionId"], {"a": "b"})
@@ -174,10 +182,16 @@ def test_conditional_delete_checks_size_time_and_etag(s3: Any, bucket: str) -> N
 def test_wrong_expected_bucket_owner_is_rejected_on_reads_and_writes(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", ExpectedBucketOwner="raftfs")
     for call, arguments in (
-        (s3.get_object, {"Key": "k"}), (s3.head_object, {"Key": "k"}), (s3.list_objects_v2, {}), (s3.head_bucket, {}),
-        (s3.list_object_versions, {}), (s3.get_object_tagging, {"Key": "k"}), (s3.get_bucket_location, {}),
-        (s3.delete_object, {"Key": "k"}), (s3.get_object_attributes, {"Key": "k", "ObjectAttributes": ["ETag"]}),
-    ):  # fmt: skip
+        (s3.get_object, {"Key": "k"}),
+        (s3.head_object, {"Key": "k"}),
+        (s3.list_objects_v2, {}),
+        (s3.head_bucket, {}),
+        (s3.list_object_versions, {}),
+        (s3.get_object_tagging, {"Key": "k"}),
+        (s3.get_bucket_location, {}),
+        (s3.delete_object, {"Key": "k"}),
+        (s3.get_object_attributes, {"Key": "k", "ObjectAttributes": ["ETag"]}),
+    ):
         assert error_code(call, Bucket=bucket, ExpectedBucketOwner="123456789012", **arguments) in (
             "AccessDenied",
             "403",

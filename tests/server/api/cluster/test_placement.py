@@ -53,8 +53,11 @@ async def test_plan_reports_the_new_capacity_and_the_bytes_to_move(
     assert found.plan is not None
     assert (found.copies, found.plan.copies) == (3, 3)
     assert [(one.slots, one.planned_slots, one.fetch_bytes) for one in found.members] == [
-        (256, 0, 0), (256, 256, 0), (256, 256, 0), (0, 256, FILE_BYTES),
-    ]  # fmt: skip
+        (256, 0, 0),
+        (256, 256, 0),
+        (256, 256, 0),
+        (0, 256, FILE_BYTES),
+    ]
 
 
 @pytest.mark.sample(2)

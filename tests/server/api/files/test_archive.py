@@ -77,8 +77,12 @@ async def test_archive_with_too_many_files_is_rejected(api: ApiDriver) -> None:
 async def test_archive_of_an_invalid_or_missing_path_is_rejected(api: ApiDriver) -> None:
     await create_sample_tree(api)
     for target, code in (
-        ("trip?names=", "invalid_path"), ("trip?names=plain//", "invalid_path"), ("trip/plain?names=x", "not_found"),
-        ("nothing", "not_found"), ("trip?revision=999999", "invalid_request"), ("trip?revision=0", "not_found"),
-    ):  # fmt: skip
+        ("trip?names=", "invalid_path"),
+        ("trip?names=plain//", "invalid_path"),
+        ("trip/plain?names=x", "not_found"),
+        ("nothing", "not_found"),
+        ("trip?revision=999999", "invalid_request"),
+        ("trip?revision=0", "not_found"),
+    ):
         response = await api.send("GET", f"/v1/archive/{target}")
         assert response.headers.get("Raftfs-Error") == code, target

@@ -53,13 +53,19 @@ async def test_every_write_can_be_fenced_by_a_lease(api: ApiDriver) -> None:
     big = b"x" * 100_000
     upload = {"Upload-Length": "0"}
     for method, target, body in (
-        ("PUT", "files/a", b"1"), ("PUT", "files/big", big), ("PUT", "dirs/d", None),
-        ("PATCH", "files/a", {"metadata": {"a": "b"}}), ("POST", "rename", {"from": "/a", "to": "/b"}),
-        ("POST", "copy", {"from": "/b", "to": "/a"}), ("DELETE", "files/a", None), ("POST", "undelete", {"from": "/a"}),
+        ("PUT", "files/a", b"1"),
+        ("PUT", "files/big", big),
+        ("PUT", "dirs/d", None),
+        ("PATCH", "files/a", {"metadata": {"a": "b"}}),
+        ("POST", "rename", {"from": "/a", "to": "/b"}),
+        ("POST", "copy", {"from": "/b", "to": "/a"}),
+        ("DELETE", "files/a", None),
+        ("POST", "undelete", {"from": "/a"}),
         ("POST", "forget", {"path": "/a", "revisions": [1]}),
-        ("POST", "snapshots", {"name": "s"}), ("PATCH", "cluster/settings", {"history_versions": 3}),
+        ("POST", "snapshots", {"name": "s"}),
+        ("PATCH", "cluster/settings", {"history_versions": 3}),
         ("POST", "uploads?path=/u", None),
-    ):  # fmt: skip
+    ):
         more = upload if target.startswith("uploads") else {}
         status, problem = await api(method, target, body, **{"Raftfs-Lease": lost}, **more)
         assert (status, problem["code"], problem["outcome"]) == (412, "lease_lost", "not_applied"), target

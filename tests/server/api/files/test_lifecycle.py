@@ -17,9 +17,20 @@ from raftfs.server.state.commands import Envelope, SetLifecycle, encode
 
 async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str) -> None:
     rule = LifecycleRule(
-        id="ä b", enabled=False, prefix="ü/", larger_than=0, smaller_than=9, tags={"k": ""}, expire_s=1, expire_at_ms=0,
-        noncurrent_s=2, noncurrent_keep=3, expire_delete_markers=False, abort_uploads_s=4, s3_form="and",
-    )  # fmt: skip
+        id="ä b",
+        enabled=False,
+        prefix="ü/",
+        larger_than=0,
+        smaller_than=9,
+        tags={"k": ""},
+        expire_s=1,
+        expire_at_ms=0,
+        noncurrent_s=2,
+        noncurrent_keep=3,
+        expire_delete_markers=False,
+        abort_uploads_s=4,
+        s3_form="and",
+    )
     many = [LifecycleRule(id=str(number)) for number in range(limits.LIFECYCLE_RULES_MAX)]
     async with AsyncClient(url) as client:
         await client.mkdir("/a b?")

@@ -68,10 +68,19 @@ def pixel_is_near(image: Image.Image, position: tuple[int, int], colour: tuple[i
 @pytest.mark.parametrize(
     ("kind", "mode"),
     [
-        ("JPEG", "RGB"), ("JPEG", "CMYK"), ("PNG", "RGB"), ("PNG", "P"), ("PNG", "RGBA"), ("GIF", "P"), ("BMP", "RGB"),
-        ("TIFF", "RGB"), ("TIFF", "CMYK"), ("WEBP", "RGB"), ("PPM", "RGB"),
+        ("JPEG", "RGB"),
+        ("JPEG", "CMYK"),
+        ("PNG", "RGB"),
+        ("PNG", "P"),
+        ("PNG", "RGBA"),
+        ("GIF", "P"),
+        ("BMP", "RGB"),
+        ("TIFF", "RGB"),
+        ("TIFF", "CMYK"),
+        ("WEBP", "RGB"),
+        ("PPM", "RGB"),
     ],
-)  # fmt: skip
+)
 async def test_thumbnail_is_generated_for_each_format_and_colour_mode(api: ApiDriver, kind: str, mode: str) -> None:
     image = await thumbnail_of(api, two_colour_image(kind, mode), "a%20b%3F%C3%A9%0A.x")
     assert image.size == (400, 200)
@@ -137,13 +146,16 @@ def decompression_bomb(width: int, height: int) -> bytes:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"", "not an image"), (b"plain text", "not an image"), (two_colour_image("JPEG")[:900], "corrupt"),
-        (two_colour_image("PNG")[:-500], "corrupt"), (decompression_bomb(40_000, 40_000), "40000 × 40000 pixels"),
+        (b"", "not an image"),
+        (b"plain text", "not an image"),
+        (two_colour_image("JPEG")[:900], "corrupt"),
+        (two_colour_image("PNG")[:-500], "corrupt"),
+        (decompression_bomb(40_000, 40_000), "40000 × 40000 pixels"),
         (b"%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n", "not an image"),
         (bytes(THUMBNAIL_PICTURE_BYTES_MAX + 1), "bytes"),
     ],
     ids=["empty", "text", "half JPEG", "half PNG", "too many pixels", "a program", "too long"],
-)  # fmt: skip
+)
 async def test_corrupt_oversized_or_non_image_file_has_no_thumbnail(api: ApiDriver, data: bytes, reason: str) -> None:
     assert (await api("PUT", "files/p.png", data))[0] == 201
     for _ in range(2):

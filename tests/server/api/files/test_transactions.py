@@ -47,9 +47,12 @@ async def test_compose_builds_a_file_from_ranges_uploads_and_inline_data(api: Ap
     await api("PUT", "files/a", b"abcdef")
     assert (await api("PUT", f"uploads?path=/big&upload={name}", bytes(100_000)))[0] == 204
     parts: list[dict[str, Any]] = [
-        {"path": "/a", "offset": 1, "length": 2}, {"path": "/a", "revision": revision, "offset": 8}, {"text": "\u00fc"},
-        {"data": "/+8="}, {"upload": name},
-    ]  # fmt: skip
+        {"path": "/a", "offset": 1, "length": 2},
+        {"path": "/a", "revision": revision, "offset": 8},
+        {"text": "\u00fc"},
+        {"data": "/+8="},
+        {"upload": name},
+    ]
     body = {"path": "/d/made", "parts": parts, "parents": True, "content_type": "x/y", "metadata": {"a": "b"}}
     status, created = await api("POST", "compose", body)
     assert (status, created["size"], created["content_type"], created["metadata"]) == (201, 100_008, "x/y", {"a": "b"})
@@ -80,9 +83,13 @@ async def test_one_body_can_stage_several_uploads(api: ApiDriver) -> None:
     assert (await api("POST", "transactions", body))[0] == 200
     assert (await api("GET", "files/2"))[1] == b"ccc"
     for wrong, status in (
-        ("sizes=1,2", 400), ("sizes=", 400), ("sizes=0,6", 400), ("sizes=-1,7", 400), ("sizes=6&offset=1", 400),
+        ("sizes=1,2", 400),
+        ("sizes=", 400),
+        ("sizes=0,6", 400),
+        ("sizes=-1,7", 400),
+        ("sizes=6&offset=1", 400),
         ("sizes=" + ",".join(["1"] * (limits.UPLOADS_TOGETHER_MAX + 1)), 400),
-    ):  # fmt: skip
+    ):
         response = await api("PUT", f"uploads?path=/x&upload={name}&{wrong}", b"abbccc")
         assert (response[0], response[1]["outcome"]) == (status, "not_applied"), wrong
     assert (await api("PUT", f"uploads?path=/x&upload={64 * 'u'}&sizes=6", b"abbccc"))[0] == 400

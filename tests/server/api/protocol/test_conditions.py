@@ -102,8 +102,13 @@ async def test_put_checks_if_match_and_if_none_match(api: ApiDriver) -> None:
     assert status == 200
     assert await put(api, If_Match=first) == (412, "precondition_failed")
     assert await put(api, data=b"x" * 100_000, If_Match=first) == (412, "precondition_failed")
-    for rejected in ({"If_Match": "*"}, {"If_Match": f"{first}, {second}"}, {"If_None_Match": second},
-                    {"If_Unmodified_Since": formatdate(usegmt=True)}, {"If_Match": "r1"}):  # fmt: skip
+    for rejected in (
+        {"If_Match": "*"},
+        {"If_Match": f"{first}, {second}"},
+        {"If_None_Match": second},
+        {"If_Unmodified_Since": formatdate(usegmt=True)},
+        {"If_Match": "r1"},
+    ):
         assert await put(api, b"x", **rejected) == (400, "invalid_request")
     assert (await api.send("HEAD", "/v1/files/a")).headers["ETag"] == second
 

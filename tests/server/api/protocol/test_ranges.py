@@ -59,8 +59,18 @@ def test_arbitrary_range_header_is_rejected_or_stays_in_bounds(text: str) -> Non
 def test_unsupported_range_selects_the_whole_file_and_malformed_range_is_rejected() -> None:
     for whole in (None, "items=0-1", "bytes=0-1,3-4", "bytes=-1, 0-0"):
         assert parse_range(whole, 10) is None
-    for wrong in ("bytes", "bytes=", "bytes=-", "bytes=a-b", "bytes=1", "bytes=--1", "bytes=5-4", "bytes=0x1-2",
-                  "bytes=0-1,b", "bytes=\u0661-\u0662"):  # fmt: skip
+    for wrong in (
+        "bytes",
+        "bytes=",
+        "bytes=-",
+        "bytes=a-b",
+        "bytes=1",
+        "bytes=--1",
+        "bytes=5-4",
+        "bytes=0x1-2",
+        "bytes=0-1,b",
+        "bytes=\u0661-\u0662",
+    ):
         with pytest.raises(InvalidRequest):
             parse_range(wrong, 10)
 
@@ -83,8 +93,13 @@ async def test_range_can_span_chunk_boundaries(api: ApiDriver) -> None:
     data = os.urandom(2 * CHUNK_BYTES + 1000)
     size = len(data)
     await api("PUT", "files/a", data)
-    parts = [(0, 0), (CHUNK_BYTES - 1, CHUNK_BYTES), (CHUNK_BYTES - 5, 2 * CHUNK_BYTES + 5), (size - 1, size + 100),
-             (1, size - 2)]  # fmt: skip
+    parts = [
+        (0, 0),
+        (CHUNK_BYTES - 1, CHUNK_BYTES),
+        (CHUNK_BYTES - 5, 2 * CHUNK_BYTES + 5),
+        (size - 1, size + 100),
+        (1, size - 2),
+    ]
     for first, last in parts:
         response = await api.send("GET", "/v1/files/a", Range=f"bytes={first}-{last}")
         assert response.status == 206

@@ -47,7 +47,7 @@ def run_raftfs_schedule(seed: int, names: str = "abc", *, converge: bool = True,
     with virtual_engine(seed) as clock, memory_directory() as directory:
         cluster = GuardedCluster(
             names, clock, directory, lazy_disk=True, segment_bytes=4096, tail_bytes_max=1024, **options
-        )  # fmt: skip
+        )
         try:
             schedule = RandomSchedule(cluster, seed, power=True)
             schedule.run(STEPS, converge=converge)

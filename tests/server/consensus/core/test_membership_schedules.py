@@ -90,7 +90,7 @@ def run_schedule(seed: int, names: str = "abcdefgh", voters: str = "abc", **opti
     with virtual_engine(seed) as clock, memory_directory() as directory:
         cluster = GuardedCluster(
             names, clock, directory, voters=voters, lazy_disk=True, segment_bytes=4096, tail_bytes_max=1024, **options
-        )  # fmt: skip
+        )
         try:
             schedule = MembershipSchedule(cluster, seed)
             schedule.run(STEPS)

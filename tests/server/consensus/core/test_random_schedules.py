@@ -29,7 +29,7 @@ def run_pysyncobj_schedule(seed: int, **configuration: Any) -> None:
     with virtual_engine(seed) as clock:
         cluster = PySyncObjCluster(
             "abc", clock, appendEntriesUseBatch=False, appendEntriesBatchSizeBytes=200, **configuration
-        )  # fmt: skip
+        )
         try:
             RandomSchedule(cluster, seed, power=True).run(STEPS)
         finally:

@@ -80,10 +80,18 @@ class GuardedMember:
 
         index, configuration = state.configuration(Configuration.from_ids(cluster.voters))
         self.raft = cluster.raft(
-            me=name, base=configuration, base_index=index, journal=journal, times=cluster.times, emit=emit,
-            clock=cluster.clock, rng=random.Random(f"{name}{state.corruption_count or ''}"), mark=state.mark,
-            rejoin=cluster.rejoin, reads=cluster.reads,
-        )  # fmt: skip
+            me=name,
+            base=configuration,
+            base_index=index,
+            journal=journal,
+            times=cluster.times,
+            emit=emit,
+            clock=cluster.clock,
+            rng=random.Random(f"{name}{state.corruption_count or ''}"),
+            mark=state.mark,
+            rejoin=cluster.rejoin,
+            reads=cluster.reads,
+        )
 
     def apply(self, limit: int) -> None:
         for index in range(len(self.state.applied) + 1, limit + 1):

@@ -161,10 +161,13 @@ class MemberGroup:
 
 @asynccontextmanager
 async def running_members(
-    directory: Path, names: str = "abc", sizes: LogSizeLimits = LogSizeLimits(),
-    parts: MemberComponents = MemberComponents(), environment: MemberEnvironment | None = None,
+    directory: Path,
+    names: str = "abc",
+    sizes: LogSizeLimits = LogSizeLimits(),
+    parts: MemberComponents = MemberComponents(),
+    environment: MemberEnvironment | None = None,
     create_state: Callable[[str], Any] = lambda _name: EchoStateMachine(),
-) -> AsyncIterator[MemberGroup]:  # fmt: skip
+) -> AsyncIterator[MemberGroup]:
     """Yield a group of running, connected members."""
     group = MemberGroup(directory, names, sizes, parts, environment, create_state)
     for node in group.nodes.values():

@@ -32,9 +32,12 @@ WEIGHTS = {
     "damage": 1.0,
 }
 DATA_LOSSES = [
-    (log, state, term) for log in (False, True) for state in (False, True) for term in (False, True)
+    (log, state, term)
+    for log in (False, True)
+    for state in (False, True)
+    for term in (False, True)
     if log or state or term
-]  # fmt: skip
+]
 CONVERGE_S_MAX = 60.0  # virtual time; a cluster that has not converged by then is stuck
 
 
@@ -53,10 +56,18 @@ class RandomSchedule:
         for name in cluster.names:
             self._on_started(name)
         actions: dict[str, Callable[[], None]] = {
-            "deliver": self._deliver, "tick": self._tick, "put": self._put, "disk": self._disk_step,
-            "connect": self._connect, "start": self._start, "reset": self._reset, "crash": self._crash_random_node,
-            "sleep": self._sleep, "hold": self._block_connection, "release": self._unblock_connection,
-        }  # fmt: skip
+            "deliver": self._deliver,
+            "tick": self._tick,
+            "put": self._put,
+            "disk": self._disk_step,
+            "connect": self._connect,
+            "start": self._start,
+            "reset": self._reset,
+            "crash": self._crash_random_node,
+            "sleep": self._sleep,
+            "hold": self._block_connection,
+            "release": self._unblock_connection,
+        }
         if isinstance(cluster, GuardedCluster):
             actions |= {"late": self._deliver_late, "read": self._read, "checkpoint": self._checkpoint}
             if cluster.damages:

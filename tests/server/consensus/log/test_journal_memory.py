@@ -58,8 +58,11 @@ log.close()
 def measure_memory(code: str, directory: Path) -> dict[str, int]:
     done = subprocess.run(
         [sys.executable, "-c", SCRIPT_PRELUDE + code, str(directory)],
-        env={"PYTHONPATH": ":".join(sys.path)}, capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        env={"PYTHONPATH": ":".join(sys.path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     found: dict[str, int] = json.loads(done.stdout)
     print(found)

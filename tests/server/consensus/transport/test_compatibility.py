@@ -75,8 +75,13 @@ def test_handshake_of_a_newer_release_is_decoded() -> None:
     """A member accepts messages with an unknown field at any level."""
     versions = {**msgspec.to_builtins(local_versions()), "compression_max": 3}
     hello = {
-        "cluster_id": "c", "sender": "b", "receiver": "a", "channel": "raft", "versions": versions, "colour": "red",
-    }  # fmt: skip
+        "cluster_id": "c",
+        "sender": "b",
+        "receiver": "a",
+        "channel": "raft",
+        "versions": versions,
+        "colour": "red",
+    }
     assert msgspec.msgpack.decode(msgspec.msgpack.encode(hello), type=PeerHello).versions == local_versions()
     welcome = {"refused": None, "versions": versions, "colour": "red"}
     assert msgspec.msgpack.decode(msgspec.msgpack.encode(welcome), type=PeerWelcome).versions == local_versions()

@@ -18,9 +18,10 @@ async def test_reports_contain_exactly_the_fields_of_their_models(three: FakeClu
     await three.put("/a", b"a")
     leader: dict[str, Any] = {"leader": service.cluster.leader}
     reports: list[tuple[type[BaseModel], Any]] = [
-        (models.ClusterStatus, await service.cluster.status()), (models.NewLeader, leader),
+        (models.ClusterStatus, await service.cluster.status()),
+        (models.NewLeader, leader),
         *((models.ScrubReport, report) for report in await service.scrub.collect_member_reports()),
-    ]  # fmt: skip
+    ]
     for model, report in reports:
         body = json_response(report).body
         assert isinstance(body, bytes)

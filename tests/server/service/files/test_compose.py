@@ -77,9 +77,11 @@ async def test_repeated_small_overwrites_leave_no_tiny_chunks(three: FakeCluster
 async def test_composed_file_equals_the_concatenation_of_random_parts(three: FakeCluster, seed: int) -> None:
     rng = random.Random(seed)
     contents = {
-        "/inline": rng.randbytes(1000), "/short": rng.randbytes(100_000), "/long": rng.randbytes(9_000_000),
+        "/inline": rng.randbytes(1000),
+        "/short": rng.randbytes(100_000),
+        "/long": rng.randbytes(9_000_000),
         "/empty": b"",
-    }  # fmt: skip
+    }
     for path, data in contents.items():
         await three.put(path, data)
     await three.leader.uploads.put(Append("/long", 0), UploadBody(b"tail", 4), WriteOptions())

@@ -33,9 +33,18 @@ async def test_range_reads_return_the_requested_bytes(three: FakeCluster) -> Non
     opened = await three.services["n2"].files.open("/f", LINEAR)
     end = len(BIG)
     for start, stop in [
-        (0, 0), (0, 1), (0, CHUNK), (1, CHUNK), (CHUNK - 1, CHUNK + 1), (CHUNK, 2 * CHUNK), (CHUNK + 5, CHUNK + 6),
-        (10, end), (end - 1, end), (end, end), (2 * CHUNK, end),
-    ]:  # fmt: skip
+        (0, 0),
+        (0, 1),
+        (0, CHUNK),
+        (1, CHUNK),
+        (CHUNK - 1, CHUNK + 1),
+        (CHUNK, 2 * CHUNK),
+        (CHUNK + 5, CHUNK + 6),
+        (10, end),
+        (end - 1, end),
+        (end, end),
+        (2 * CHUNK, end),
+    ]:
         assert b"".join([piece async for piece in opened.read(start, stop)]) == BIG[start:stop], (start, stop)
 
 

@@ -65,11 +65,22 @@ class History:
 
     async def run(self, steps: int) -> None:
         weights = {
-            self._put: 12, self._reference: 10, self._release: 8, self._toggle_pin: 3, self._toggle_proposal: 3,
-            self._collect: 20, self._seal: 3, self._restart: 3, self._crash: 1, self._install_snapshot: 1,
-            self._restore_file: 1, self._release_beyond_capacity: 1, self._settle: 3,
-            self._reference_briefly: 5, self._put_during_grace: 3,
-        }  # fmt: skip
+            self._put: 12,
+            self._reference: 10,
+            self._release: 8,
+            self._toggle_pin: 3,
+            self._toggle_proposal: 3,
+            self._collect: 20,
+            self._seal: 3,
+            self._restart: 3,
+            self._crash: 1,
+            self._install_snapshot: 1,
+            self._restore_file: 1,
+            self._release_beyond_capacity: 1,
+            self._settle: 3,
+            self._reference_briefly: 5,
+            self._put_during_grace: 3,
+        }
         for step in self._rng.choices(list(weights), list(weights.values()), k=steps):
             await step(self._rng.choice(list(CONTENTS)))
 

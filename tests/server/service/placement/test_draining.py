@@ -130,8 +130,10 @@ async def test_writes_during_rebalancing_and_removal_are_not_lost(tmp_path: Path
     async with fake_cluster(tmp_path, 5) as cluster:
         writing = asyncio.create_task(write(cluster))
         for lower, upper, leaving in (
-            ("n1 n2 n3", "n3 n4 n5", ""), ("n3 n4 n5", "n1 n2 n5", ""), ("n1 n3 n4", "n2 n3 n4", "n5"),
-        ):  # fmt: skip
+            ("n1 n2 n3", "n3 n4 n5", ""),
+            ("n3 n4 n5", "n1 n2 n5", ""),
+            ("n1 n3 n4", "n2 n3 n4", "n5"),
+        ):
             goal = len(written) + 10
             await until(lambda goal=goal: writing.done() or len(written) >= goal)
             await set_placement(cluster, lower, upper, leaving=leaving)

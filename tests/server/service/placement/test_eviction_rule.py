@@ -24,8 +24,16 @@ COPIES = 3
 DISK_FAILURE_GAP_S = limits.TRIM_ANSWERS_S_MAX
 """The minimum time between two disk failures."""
 EVENT_WEIGHTS = {
-    "place": 1, "apply": 6, "ask": 4, "answer": 16, "give_up": 6, "fetch": 4, "crash": 0.5, "sleep": 0.7, "die": 0.5,
-}  # fmt: skip
+    "place": 1,
+    "apply": 6,
+    "ask": 4,
+    "answer": 16,
+    "give_up": 6,
+    "fetch": 4,
+    "crash": 0.5,
+    "sleep": 0.7,
+    "die": 0.5,
+}
 
 
 def table(number: int, owners: Sequence[str], leaving: Sequence[str] = ()) -> Placement:
@@ -37,9 +45,14 @@ class EvictionModel:
     that are events."""
 
     def __init__(
-        self, seed: int, conditions: Sequence[Condition] = CONDITIONS, *, yes_is_put: bool = True, holds: bool = True,
+        self,
+        seed: int,
+        conditions: Sequence[Condition] = CONDITIONS,
+        *,
+        yes_is_put: bool = True,
+        holds: bool = True,
         bad_tables: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.rng = random.Random(seed)
         self.conditions, self.yes_is_put, self.holds, self.bad_tables = conditions, yes_is_put, holds, bad_tables
         self.tables = [table(1, MEMBERS[:COPIES])]

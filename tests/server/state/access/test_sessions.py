@@ -20,9 +20,15 @@ HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 EDITOR, VIEWER = c.Person("company", "1", "editor"), c.Person("company", "2", "viewer")
 _LIMITS = {
-    "tokens_max": 4, "shares_max": 8, "bindings_max": 4, "sessions_max": 6, "sessions_per_person_max": 4,
-    "personal_keys_max": 5, "keys_per_person_max": 3, "session_grants_max": 3,
-}  # fmt: skip
+    "tokens_max": 4,
+    "shares_max": 8,
+    "bindings_max": 4,
+    "sessions_max": 6,
+    "sessions_per_person_max": 4,
+    "personal_keys_max": 5,
+    "keys_per_person_max": 3,
+    "session_grants_max": 3,
+}
 _digests = (number.to_bytes(32, "little") for number in itertools.count(1))
 
 
@@ -99,15 +105,19 @@ def test_sign_in_needs_current_bindings_of_its_provider(store: Store) -> None:
 @pytest.mark.parametrize(
     "command",
     [
-        c.SignIn(c.Person("a:b", "1"), [1], bytes(32)), c.SignIn(c.Person("company", ""), [1], bytes(32)),
-        c.SignIn(c.Person("company", "x" * 513), [1], bytes(32)), c.SignIn(EDITOR, [1], b"short"),
-        c.SignIn(c.Person("company", "1", "a\nb"), [1], bytes(32)), c.SignIn(EDITOR, [1], bytes(32), "weak"),
-        c.SignIn(EDITOR, [1], bytes(32), expires_ms=0), c.SetBinding("b", "company", "groups", "g", []),
+        c.SignIn(c.Person("a:b", "1"), [1], bytes(32)),
+        c.SignIn(c.Person("company", ""), [1], bytes(32)),
+        c.SignIn(c.Person("company", "x" * 513), [1], bytes(32)),
+        c.SignIn(EDITOR, [1], b"short"),
+        c.SignIn(c.Person("company", "1", "a\nb"), [1], bytes(32)),
+        c.SignIn(EDITOR, [1], bytes(32), "weak"),
+        c.SignIn(EDITOR, [1], bytes(32), expires_ms=0),
+        c.SetBinding("b", "company", "groups", "g", []),
         c.SetBinding("b", "company", "groups", "", grants("reader:/")),
         c.SetBinding("b", "company", "groups", "g", grants("owner:/")),
         c.SetBinding("b/c", "company", "groups", "g", grants("reader:/")),
     ],
-)  # fmt: skip
+)
 def test_invalid_commands_are_rejected(store: Store, command: c.Command) -> None:
     store.assert_rejected(command, Code.INVALID)
 

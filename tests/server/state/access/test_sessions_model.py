@@ -21,9 +21,12 @@ Permissions = set[tuple[str, str]]
 
 def permissions(grants: list[c.Grant]) -> Permissions:
     return {
-        (role, path) for grant in grants for role in ROLES[: ROLES.index(grant.role) + 1]
-        for path in _PATHS if paths.is_inside(path, grant.prefix)
-    }  # fmt: skip
+        (role, path)
+        for grant in grants
+        for role in ROLES[: ROLES.index(grant.role) + 1]
+        for path in _PATHS
+        if paths.is_inside(path, grant.prefix)
+    }
 
 
 @dataclass
@@ -42,9 +45,10 @@ class Model:
 
     def expire(self, now_ms: int) -> None:
         self.tokens = {
-            digest: one for digest, one in self.tokens.items()
+            digest: one
+            for digest, one in self.tokens.items()
             if now_ms < one.signed_in_ms + (_SESSION_MS if one.is_session else _KEY_MS)
-        }  # fmt: skip
+        }
 
     def set_binding(self, name: str, grants: list[c.Grant] | None) -> None:
         if self.bindings.pop(name, None) != grants:

@@ -50,8 +50,11 @@ def test_a_link_is_found_by_its_digest_until_it_is_revoked(driver: Driver) -> No
     share = _create(driver, LINK)
     assert driver.reader.share(digest=DIGEST) == share
     assert (share.path, share.creator, share.created_ms, share.expires_at_ms) == (
-        "/a/f", "ci", driver.now_ms, driver.now_ms + 60_000,
-    )  # fmt: skip
+        "/a/f",
+        "ci",
+        driver.now_ms,
+        driver.now_ms + 60_000,
+    )
     assert driver.do(LINK).code is Code.OK
     assert driver.reader.is_share_valid(share, driver.now_ms)
     assert not driver.reader.is_share_valid(share, driver.now_ms + 60_000)
@@ -72,8 +75,13 @@ def test_share_survives_a_restart_and_the_removal_of_its_file(driver: Driver) ->
 def test_public_share_covers_its_path_and_everything_below(driver: Driver) -> None:
     _create(driver, ShareCreate("b", "/a/b"))
     assert [_is_public(driver, path) for path in ("/a/b", "/a/b/g", "/a/b/no", "/a", "/a/bc", "/")] == [
-        True, True, True, False, False, False,
-    ]  # fmt: skip
+        True,
+        True,
+        True,
+        False,
+        False,
+        False,
+    ]
     assert driver.do(ShareCreate("b", "/a/b")).code is Code.OK
     replaced = _create(driver, ShareCreate("b", "/a/b", expires_ms=10))
     assert driver.reader.shares(driver.now_ms) == [replaced]

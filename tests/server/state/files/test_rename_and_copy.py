@@ -141,8 +141,11 @@ def test_file_is_copied(tree: Driver) -> None:
     stat = tree.stat("/e/copy")
     assert (result.code, result.stat, stat.revision) == (Code.CREATED, stat, result.revision)
     assert (stat.metadata, stat.content_type, stat.created_ms, stat.modified_ms) == (
-        {"k": "v"}, "text/plain", 70_000, 70_000
-    )  # fmt: skip
+        {"k": "v"},
+        "text/plain",
+        70_000,
+        70_000,
+    )
     tree.put("/f", b"changed")
     assert tree.read("/e/copy") == b"f"
 

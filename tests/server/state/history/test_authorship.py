@@ -101,10 +101,15 @@ def test_a_transaction_gives_each_operation_its_author(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "given",
     [
-        [A, A], [Author("token", "x (sso)")], [Author("token", "x", "sso", "1")], [Author("person", "x", "sso")],
-        [Author("", "x")], [Author("person", "x\n", "sso", "1")], [Author("person", "x" * 513, "sso", "1")],
+        [A, A],
+        [Author("token", "x (sso)")],
+        [Author("token", "x", "sso", "1")],
+        [Author("person", "x", "sso")],
+        [Author("", "x")],
+        [Author("person", "x\n", "sso", "1")],
+        [Author("person", "x" * 513, "sso", "1")],
     ],
-)  # fmt: skip
+)
 def test_invalid_authors_are_rejected(store: Driver, given: list[Author | None]) -> None:
     store.assert_rejected(Transaction([], [put("/a")], authors=given), Code.INVALID)
 

@@ -77,8 +77,10 @@ def test_removed_entries_of_a_directory_are_listed(driver: Driver) -> None:
     driver.put("/d/replaced", b"by another")
     page = driver.reader.deleted_entries("/d", limit=9)
     assert [(one.stat.path, one.stat.size, one.removed) for one in page.entries] == [
-        ("/d/again", 5, True), ("/d/file", 5, True), ("/d/folder", 0, True)
-    ]  # fmt: skip
+        ("/d/again", 5, True),
+        ("/d/file", 5, True),
+        ("/d/folder", 0, True),
+    ]
     assert page.after is None
     first = driver.reader.deleted_entries("/d", limit=2)
     assert first.after is not None
@@ -100,9 +102,9 @@ def test_removals_are_listed_recursively(driver: Driver) -> None:
     driver.do(Transaction([], [Remove("/d/e/file"), MakeDirectory("/d/empty"), Remove("/d/again")]))
     page = driver.reader.recent_deletions("/d", limit=9)
     found = [(one.stat.path, one.stat.size, one.removed) for one in page.entries]
-    assert found == [
-        ("/d/again", 5, True), ("/d/e/file", 5, True), ("/d/e", 0, True), ("/d/e/folder", 0, True)
-    ], "a directory is there also if its path is in use again, and a file once"  # fmt: skip
+    assert found == [("/d/again", 5, True), ("/d/e/file", 5, True), ("/d/e", 0, True), ("/d/e/folder", 0, True)], (
+        "a directory is there also if its path is in use again, and a file once"
+    )
     assert page.next is None
     first = driver.reader.recent_deletions("/d", limit=3)
     assert first.next is not None
@@ -179,8 +181,16 @@ def test_directory_can_be_undeleted_elsewhere_repeatedly_and_in_part(driver: Dri
     assert driver.do(Undelete("/d", target="/first")).code is Code.CREATED
     assert driver.do(Undelete("/d", target="/second")).code is Code.CREATED
     driver.put("/first/f", b"changed")
-    assert driver.list_paths("/") == ["/alone", "/alone/g", "/first", "/first/f", "/first/g", "/second", "/second/f",
-                                 "/second/g"]  # fmt: skip
+    assert driver.list_paths("/") == [
+        "/alone",
+        "/alone/g",
+        "/first",
+        "/first/f",
+        "/first/g",
+        "/second",
+        "/second/f",
+        "/second/g",
+    ]
     assert driver.read("/second/f") == b"1"
 
 

@@ -93,10 +93,14 @@ def test_former_holder_cannot_write(driver: Driver) -> None:
 
 def test_invalid_lease_name_holder_or_ttl_is_rejected(driver: Driver) -> None:
     for wrong in (
-        LeaseAcquire("job", "me", TTL_MS), LeaseAcquire("/", "me", TTL_MS), LeaseAcquire("/job", "", TTL_MS),
-        LeaseAcquire("/job", "a\nb", TTL_MS), LeaseAcquire("/job", "x" * 256, TTL_MS),
-        LeaseAcquire("/job", "me", limits.LEASE_MS_MIN - 1), LeaseAcquire("/job", "me", limits.LEASE_MS_MAX + 1),
-    ):  # fmt: skip
+        LeaseAcquire("job", "me", TTL_MS),
+        LeaseAcquire("/", "me", TTL_MS),
+        LeaseAcquire("/job", "", TTL_MS),
+        LeaseAcquire("/job", "a\nb", TTL_MS),
+        LeaseAcquire("/job", "x" * 256, TTL_MS),
+        LeaseAcquire("/job", "me", limits.LEASE_MS_MIN - 1),
+        LeaseAcquire("/job", "me", limits.LEASE_MS_MAX + 1),
+    ):
         driver.assert_rejected(wrong, Code.INVALID)
 
 

@@ -91,11 +91,9 @@ def test_locks_end_with_their_lease(driver: Driver) -> None:
 
 @pytest.mark.parametrize(
     "wrong",
-    [
-        {"kind": "both"}, {"start": 5, "stop": 5}, {"start": -1}, {"stop": LAST + 1}, {"owner": -1}, {"path": "f"}
-    ],
+    [{"kind": "both"}, {"start": 5, "stop": 5}, {"start": -1}, {"stop": LAST + 1}, {"owner": -1}, {"path": "f"}],
     ids=str,
-)  # fmt: skip
+)
 def test_invalid_lock_requests_are_rejected(driver: Driver, wrong: dict[str, int | str]) -> None:
     request = {"path": "/f", "lease": lease(driver), "owner": 1, "kind": "write", "start": 0, "stop": 10}
     driver.assert_rejected(SetFileLock(**request | wrong), Code.INVALID)  # type: ignore[arg-type]
@@ -167,9 +165,14 @@ def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize(
-    "wrong", [[DelegatedLock(1, True, 5, 5)], [DelegatedLock(-1, True, 0, 5)], [DelegatedLock(1, True, 0, 5)] * 2,
-              [DelegatedLock(number, False, 0, 5) for number in range(101)]],
-)  # fmt: skip
+    "wrong",
+    [
+        [DelegatedLock(1, True, 5, 5)],
+        [DelegatedLock(-1, True, 0, 5)],
+        [DelegatedLock(1, True, 0, 5)] * 2,
+        [DelegatedLock(number, False, 0, 5) for number in range(101)],
+    ],
+)
 def test_returning_a_delegation_with_invalid_locks_is_rejected(driver: Driver, wrong: list[DelegatedLock]) -> None:
     driver.do(Delegate("/f", one := lease(driver), 1))
     driver.assert_rejected(ReturnDelegation("/f", one, 1, wrong), Code.INVALID)

@@ -217,9 +217,12 @@ def test_locked_directory_stays_until_it_has_no_locked_versions(store: LockedSto
     store.must(MakeDirectory("/other"))
     for path in ("/top", "/top/locked"):
         for command in (
-            Remove(path, recursive=True), Rename(path, "/moved"), Rename("/other", path, replace=True),
-            Copy("/other", path, replace=True), Undelete(path, before, replace=True),
-        ):  # fmt: skip
+            Remove(path, recursive=True),
+            Rename(path, "/moved"),
+            Rename("/other", path, replace=True),
+            Copy("/other", path, replace=True),
+            Undelete(path, before, replace=True),
+        ):
             store.assert_rejected(command, Code.OBJECT_LOCKED)
     store.assert_rejected(ConfigureObjectLock("/top"), Code.INVALID)
     store.must(SetRetention("/top/locked/f", before, None, bypass_governance=True))
@@ -234,9 +237,12 @@ def test_work_on_subtrees_is_bounded(store: LockedStore) -> None:
             store.put(f"{directory}/{number}", parents=True)
     store.must(Remove("/gone", recursive=True))
     for command in (
-        Rename("/out", "/b/e"), Rename("/b/d", "/b/e"), Remove("/b/d", recursive=True),
-        Undelete("/gone", target="/b/e"), Copy("/out", "/b/e"),
-    ):  # fmt: skip
+        Rename("/out", "/b/e"),
+        Rename("/b/d", "/b/e"),
+        Remove("/b/d", recursive=True),
+        Undelete("/gone", target="/b/e"),
+        Copy("/out", "/b/e"),
+    ):
         assert "one by one" in store.assert_rejected(command, Code.INVALID).detail
     store.must(Rename("/out", "/elsewhere"))
 

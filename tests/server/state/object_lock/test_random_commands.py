@@ -69,31 +69,35 @@ class RandomRun:
         file, source, target, data = rng.choice(FILES), rng.choice(names), rng.choice(names), rng.randbytes(3)
         current = self.store.reader.stat(file)
         sources = [SourceFile(file, current.revision if current else 0)]
-        return rng.choice([
-            *[CommitFile(file, 3, data, parents=True)] * 3,
-            Append(file, 3, data, parents=True),
-            PatchFile(CommitFile(file, 3, sources=sources), [Patch(1, data[:1])]),
-            SetMetadata(file, {"mtime": str(data[0])}),
-            Remove(source, recursive=True),
-            Rename(source, target, replace=True, parents=True),
-            Copy(source, target, replace=True, parents=True),
-            Undelete(source, rng.choice((None, rng.randint(0, self.store.machine.revision))), target, True, True),
-            Undelete(source),
-        ])  # fmt: skip
+        return rng.choice(
+            [
+                *[CommitFile(file, 3, data, parents=True)] * 3,
+                Append(file, 3, data, parents=True),
+                PatchFile(CommitFile(file, 3, sources=sources), [Patch(1, data[:1])]),
+                SetMetadata(file, {"mtime": str(data[0])}),
+                Remove(source, recursive=True),
+                Rename(source, target, replace=True, parents=True),
+                Copy(source, target, replace=True, parents=True),
+                Undelete(source, rng.choice((None, rng.randint(0, self.store.machine.revision))), target, True, True),
+                Undelete(source),
+            ]
+        )
 
     def command(self) -> Command:
         rng, file = self.rng, self.rng.choice(FILES)
         revisions = [revision for _, revision in self.store.history(file)] or [1]
-        return rng.choice([
-            *[self.operation()] * 6,
-            Transaction([], [self.operation() for _ in range(rng.randint(2, 3))]),
-            Forget(file, revisions[: rng.randint(1, 2)], bypass_governance=True),
-            Forget(file, [rng.choice(revisions)]),
-            SetRetention(file, rng.choice(revisions), None, bypass_governance=True),
-            SetRetention(file, rng.choice(revisions), state.Retention("compliance", self.store.now_ms + DAY_MS)),
-            SetSettings({"history_age_s": rng.choice((0, 10**6)), "history_versions": rng.randint(0, 2)}),
-            rng.choice((SnapshotCreate("s"), SnapshotDelete("s"))),
-        ])  # fmt: skip
+        return rng.choice(
+            [
+                *[self.operation()] * 6,
+                Transaction([], [self.operation() for _ in range(rng.randint(2, 3))]),
+                Forget(file, revisions[: rng.randint(1, 2)], bypass_governance=True),
+                Forget(file, [rng.choice(revisions)]),
+                SetRetention(file, rng.choice(revisions), None, bypass_governance=True),
+                SetRetention(file, rng.choice(revisions), state.Retention("compliance", self.store.now_ms + DAY_MS)),
+                SetSettings({"history_age_s": rng.choice((0, 10**6)), "history_versions": rng.randint(0, 2)}),
+                rng.choice((SnapshotCreate("s"), SnapshotDelete("s"))),
+            ]
+        )
 
     def step(self) -> None:
         store, chance = self.store, self.rng.random()

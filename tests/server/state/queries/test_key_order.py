@@ -75,8 +75,9 @@ def test_directory_is_a_key_only_if_it_is_empty_or_has_metadata(driver: Driver) 
     driver.do(SetMetadata("/top/kept", {"k": "v"}))
     assert list_all_keys(driver, recursive=True) == ["empty/", "full/file", "kept/", "kept/file"]
     assert [one.path for one in driver.reader.list_keys("/top/kept", limit=5, recursive=True).with_stats().entries] == [
-        "/top/kept", "/top/kept/file"
-    ]  # fmt: skip
+        "/top/kept",
+        "/top/kept/file",
+    ]
     assert [
         one.path for one in driver.reader.list_keys("/top/empty", limit=5, recursive=False).with_stats().entries
     ] == ["/top/empty"]

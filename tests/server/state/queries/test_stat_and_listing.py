@@ -41,8 +41,14 @@ def test_path_can_be_read_at_each_old_revision(driver: Driver) -> None:
     driver.do(SetMetadata("/f", {"k": "v"}))
     driver.do(Remove("/f"))
     assert [driver.reader.stat("/f", revision) is not None for revision in range(7)] == [
-        False, True, True, False, True, True, False
-    ]  # fmt: skip
+        False,
+        True,
+        True,
+        False,
+        True,
+        True,
+        False,
+    ]
     assert [driver.read("/f", revision) for revision in (1, 2, 4, 5)] == [b"1", b"2", b"4", b"4"]
     assert driver.stat("/f", 4).metadata == {}
     assert driver.stat("/f", 5).metadata == {"k": "v"}
@@ -61,8 +67,15 @@ def test_old_revisions_are_readable_below_renamed_and_replaced_directories(tree:
     assert tree.read("/moved/b/one.py", moved + 1) == b"new"
     assert tree.list_paths("/moved") == []
     assert tree.list_paths("/", revision=before) == [
-        "/a", "/a/b", "/a/b/one.py", "/a/b/two.txt", "/a/zero.py", "/a-b", "/a-b/x.py", "/c"
-    ]  # fmt: skip
+        "/a",
+        "/a/b",
+        "/a/b/one.py",
+        "/a/b/two.txt",
+        "/a/zero.py",
+        "/a-b",
+        "/a-b/x.py",
+        "/c",
+    ]
 
 
 @pytest.mark.parametrize("revision", [-1, 6, 2**70])

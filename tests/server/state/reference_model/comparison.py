@@ -216,9 +216,13 @@ transactions = st.builds(Transaction, st.lists(conditions, max_size=1), st.lists
 picks = st.integers(0, 100)
 AUTHORS = (Author("root", "root"), Author("member", "n1"), None)
 envelopes = st.builds(
-    Envelope, st.one_of(commands, simple_commands, transactions), times, keys, fingerprints,
+    Envelope,
+    st.one_of(commands, simple_commands, transactions),
+    times,
+    keys,
+    fingerprints,
     author=st.sampled_from(AUTHORS),
-)  # fmt: skip
+)
 
 
 def joined_path(names: Names) -> str:
@@ -464,8 +468,10 @@ class Comparison(RuleBasedStateMachine):
             assert (upload is None) == (expected is None)
             if upload is not None and expected is not None:
                 assert (upload.path, upload.offset, upload.expires_at_ms) == (
-                    expected.path, expected.offset, expected.expires_at_ms
-                )  # fmt: skip
+                    expected.path,
+                    expected.offset,
+                    expected.expires_at_ms,
+                )
         for key in ("k1", "k2", "k3"):
             stored = self.driver.reader.run_query(load_stored_result, key)
             assert (stored and stored[0]) == (self.model.outcomes[key][0] if key in self.model.outcomes else None)
@@ -482,8 +488,10 @@ class Comparison(RuleBasedStateMachine):
 
     def compare_result(self, result: Result, expected: Expected) -> None:
         assert (result.code, result.revision, result.replayed) == (
-            expected.code, expected.revision, expected.replayed
-        ), (result, expected)  # fmt: skip
+            expected.code,
+            expected.revision,
+            expected.replayed,
+        ), (result, expected)
         assert (result.stat is None) == (expected.node is None), (result, expected)
         if result.stat is not None and expected.node is not None:
             assert expected.path is not None
@@ -497,8 +505,11 @@ class Comparison(RuleBasedStateMachine):
                 assert done.code is one.code
                 continue
             assert (done.code, done.is_directory, done.size, done.revision) == (
-                one.code, one.node.is_directory, one.node.size, one.node.revision
-            )  # fmt: skip
+                one.code,
+                one.node.is_directory,
+                one.node.size,
+                one.node.revision,
+            )
 
     @contextmanager
     def allowing_for_pruned(self, revision: int) -> Iterator[None]:
@@ -579,14 +590,21 @@ class Comparison(RuleBasedStateMachine):
         """Replace compacted chunks with their bytes, as a reader sees them. The last chunk may be used only in part."""
         known = {ref.digest: data for ref, data in self.compacted.items()}
         return join_parts(
-            *(known[part.digest][: part.length] if not isinstance(part, bytes) and part.digest in known else part
-              for part in content)
-        )  # fmt: skip
+            *(
+                known[part.digest][: part.length] if not isinstance(part, bytes) and part.digest in known else part
+                for part in content
+            )
+        )
 
     def compare_stat(self, stat: Stat, path: str, node: ModelEntry) -> None:
         assert (stat.path, stat.is_directory, stat.size, stat.revision, stat.created_ms, stat.modified_ms) == (
-            path, node.is_directory, node.size, node.revision, node.created_ms, node.modified_ms
-        )  # fmt: skip
+            path,
+            node.is_directory,
+            node.size,
+            node.revision,
+            node.created_ms,
+            node.modified_ms,
+        )
         assert node.is_directory or stat.contents_revision == node.contents_revision
         assert (stat.content_type, stat.metadata) == (node.content_type, dict(node.metadata)), (stat, node)
         assert self.inodes.setdefault(stat.inode, node.identity) == node.identity, "one inode, two entries"

@@ -130,9 +130,7 @@ class Model:
             self.jumps += [range(revision, revision + 1) for revision in revisions]
         else:
             self.jumps.append(revisions)
-        if key is not None and expected.code not in (
-            Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED
-        ):  # fmt: skip
+        if key is not None and expected.code not in (Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED):
             self.outcomes[key] = (envelope.fingerprint, expected)
         return expected
 
@@ -374,9 +372,13 @@ class Model:
             new = ModelEntry(self.new_identity(), revision, self.now_ms, self.now_ms, content, command.content_type)
         else:
             new = replace(
-                old, revision=revision, modified_ms=self.now_ms, content=join_parts(*(old.content or ()), *content),
-                metadata=entries.without_keys(old.metadata, "ctime", "mtime"), contents_rev=0,
-            )  # fmt: skip
+                old,
+                revision=revision,
+                modified_ms=self.now_ms,
+                content=join_parts(*(old.content or ()), *content),
+                metadata=entries.without_keys(old.metadata, "ctime", "mtime"),
+                contents_rev=0,
+            )
         self.tree[names] = new
         return Expected(Code.OK if old else Code.CREATED, self.commit(), command.path, new)
 

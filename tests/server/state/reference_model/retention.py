@@ -61,8 +61,16 @@ def check_nothing_overdue(reader: Reader, model: Model) -> None:
 
 def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
     """Assert that, without history, there is one row for each file, directory and content."""
-    tables = ("dirent_past", "version_past", "version", "dirent", "content_share", "content_freed", "directory_gone",
-              "forgotten")  # fmt: skip
+    tables = (
+        "dirent_past",
+        "version_past",
+        "version",
+        "dirent",
+        "content_share",
+        "content_freed",
+        "directory_gone",
+        "forgotten",
+    )
     rows = {table: reader._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables}
     live = len(model.tree)
     assert (rows["dirent_past"], rows["version_past"], rows["version"], rows["dirent"]) == (0, 0, live, live - 1), rows

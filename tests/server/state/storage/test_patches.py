@@ -120,11 +120,16 @@ def test_compaction_changes_no_file_and_keeps_later_patches(files):
 @pytest.mark.parametrize(
     ("size", "patches"),
     [
-        (1000, []), (1000, [Patch(0, b"")]), (1000, [Patch(-1, b"x")]), (1000, [Patch(1000, b"x")]),
-        (1002, [Patch(1001, b"x")]), (1002, [Patch(1000, b"x")]), (1000, [Patch(5, b"xx"), Patch(6, b"x")]),
+        (1000, []),
+        (1000, [Patch(0, b"")]),
+        (1000, [Patch(-1, b"x")]),
+        (1000, [Patch(1000, b"x")]),
+        (1002, [Patch(1001, b"x")]),
+        (1002, [Patch(1000, b"x")]),
+        (1000, [Patch(5, b"xx"), Patch(6, b"x")]),
         (1000, [Patch(2**64 - 1, b"x")]),
     ],
-)  # fmt: skip
+)
 def test_empty_overlapping_or_out_of_range_patches_are_rejected(files, size, patches):
     files.put("/f", bytes(1000))
     files.driver.assert_rejected(files.patch_command("/f", size, *patches), Code.INVALID)

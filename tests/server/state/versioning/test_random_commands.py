@@ -48,21 +48,23 @@ def random_operation(rng, revision):
     directory, another = rng.sample(DIRECTORIES, 2)
     data = rng.randbytes(3)
     earlier = rng.randint(max(1, revision - 30), revision)
-    return rng.choice([
-        *[CommitFile(file, 3, data, parents=True)] * 6,
-        Append(file, 3, data, parents=True),
-        Remove(file),
-        Remove(file),
-        SetMetadata(file, {"k": data.hex()}),
-        SetPublic(file, rng.random() < 0.5),
-        Rename(file, other, replace=True, parents=True),
-        Copy(file, other, replace=True, parents=True),
-        Undelete(file, rng.choice([None, earlier]), replace=True, parents=True),
-        Remove(directory, recursive=True),
-        Rename(directory, another, replace=True, parents=True),
-        Copy(directory, another, replace=True, parents=True),
-        Undelete(rng.choice([directory, "/b"]), rng.choice([None, earlier]), replace=True, parents=True),
-    ])  # fmt: skip
+    return rng.choice(
+        [
+            *[CommitFile(file, 3, data, parents=True)] * 6,
+            Append(file, 3, data, parents=True),
+            Remove(file),
+            Remove(file),
+            SetMetadata(file, {"k": data.hex()}),
+            SetPublic(file, rng.random() < 0.5),
+            Rename(file, other, replace=True, parents=True),
+            Copy(file, other, replace=True, parents=True),
+            Undelete(file, rng.choice([None, earlier]), replace=True, parents=True),
+            Remove(directory, recursive=True),
+            Rename(directory, another, replace=True, parents=True),
+            Copy(directory, another, replace=True, parents=True),
+            Undelete(rng.choice([directory, "/b"]), rng.choice([None, earlier]), replace=True, parents=True),
+        ]
+    )
 
 
 class Run:

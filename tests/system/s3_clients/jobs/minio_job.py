@@ -9,9 +9,11 @@ from minio.deleteobjects import DeleteObject
 
 bucket = os.environ["BUCKET"]
 client = Minio(
-    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"), access_key=os.environ["AWS_ACCESS_KEY_ID"],
-    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"], secure=False,
-)  # fmt: skip
+    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"),
+    access_key=os.environ["AWS_ACCESS_KEY_ID"],
+    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    secure=False,
+)
 client.make_bucket(bucket)
 tags = Tags(for_object=True)
 tags["team"] = "a"

@@ -8,9 +8,11 @@ from minio.lifecycleconfig import Expiration, LifecycleConfig, Rule
 
 bucket = os.environ["BUCKET"]
 client = Minio(
-    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"), access_key=os.environ["AWS_ACCESS_KEY_ID"],
-    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"], secure=False,
-)  # fmt: skip
+    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"),
+    access_key=os.environ["AWS_ACCESS_KEY_ID"],
+    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    secure=False,
+)
 client.make_bucket(bucket)
 assert client.get_bucket_lifecycle(bucket) is None
 rule = Rule(status=ENABLED, rule_id="logs", rule_filter=Filter(prefix="logs/"), expiration=Expiration(days=7))

@@ -10,9 +10,11 @@ from minio.retention import Retention
 
 bucket, until = os.environ["BUCKET"], datetime(2140, 1, 1, tzinfo=UTC)
 client = Minio(
-    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"), access_key=os.environ["AWS_ACCESS_KEY_ID"],
-    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"], secure=False,
-)  # fmt: skip
+    os.environ["AWS_ENDPOINT_URL"].removeprefix("http://"),
+    access_key=os.environ["AWS_ACCESS_KEY_ID"],
+    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    secure=False,
+)
 client.make_bucket(bucket, object_lock=True)
 client.fput_object(bucket, "free", "source/a")
 assert client.get_object_retention(bucket, "free") is None

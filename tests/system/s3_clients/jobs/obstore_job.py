@@ -7,10 +7,14 @@ from obstore.exceptions import AlreadyExistsError, PreconditionError
 from obstore.store import S3Store
 
 store = S3Store(
-    os.environ["BUCKET"], endpoint=os.environ["AWS_ENDPOINT_URL"], region="us-east-1",
-    access_key_id=os.environ["AWS_ACCESS_KEY_ID"], secret_access_key=os.environ["AWS_SECRET_ACCESS_KEY"],
-    checksum_algorithm="SHA256", client_options={"allow_http": True},
-)  # fmt: skip
+    os.environ["BUCKET"],
+    endpoint=os.environ["AWS_ENDPOINT_URL"],
+    region="us-east-1",
+    access_key_id=os.environ["AWS_ACCESS_KEY_ID"],
+    secret_access_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    checksum_algorithm="SHA256",
+    client_options={"allow_http": True},
+)
 attributes = {"Content-Type": "a/b", "colour": "red"}
 for file in Path("source").rglob("*"):
     if file.is_file():

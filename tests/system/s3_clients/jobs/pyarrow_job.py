@@ -9,9 +9,12 @@ from pyarrow import dataset, fs
 
 bucket = os.environ["BUCKET"]
 s3 = fs.S3FileSystem(
-    access_key=os.environ["AWS_ACCESS_KEY_ID"], secret_key=os.environ["AWS_SECRET_ACCESS_KEY"], region="us-east-1",
-    endpoint_override=os.environ["AWS_ENDPOINT_URL"], allow_bucket_creation=True,
-)  # fmt: skip
+    access_key=os.environ["AWS_ACCESS_KEY_ID"],
+    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    region="us-east-1",
+    endpoint_override=os.environ["AWS_ENDPOINT_URL"],
+    allow_bucket_creation=True,
+)
 s3.create_dir(bucket)
 table = pyarrow.table({"region": ["north", "south", "north"], "sales": [12, 7, 5]})
 layout = {"format": "parquet", "partitioning": ["region"], "filesystem": s3}

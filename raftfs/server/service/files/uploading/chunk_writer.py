@@ -228,10 +228,19 @@ class ChunkWriter:
     """
 
     def __init__(
-        self, sender: ChunkSender, body: UploadBody, write: WriteOptions, upload: asyncio.Future[int], *,
-        tail: list[ChunkAtOffset], file_size: int | None, keep_partial: bool, checksum: hashlib._Hash | None = None,
-        verify: Callable[[], None] | None = None, admit: Callable[[int], Awaitable[None]],
-    ) -> None:  # fmt: skip
+        self,
+        sender: ChunkSender,
+        body: UploadBody,
+        write: WriteOptions,
+        upload: asyncio.Future[int],
+        *,
+        tail: list[ChunkAtOffset],
+        file_size: int | None,
+        keep_partial: bool,
+        checksum: hashlib._Hash | None = None,
+        verify: Callable[[], None] | None = None,
+        admit: Callable[[int], Awaitable[None]],
+    ) -> None:
         self._sender, self._body, self._write, self._upload = sender, body, write, upload
         self._file_size, self._keep_partial = file_size, keep_partial and verify is None
         self._tail = tail
@@ -377,9 +386,11 @@ class SmallUpload(NamedTuple):
 
 
 async def write_small_uploads(
-    sender: ChunkSender, contents: Sequence[SmallUpload], write: WriteOptions,
+    sender: ChunkSender,
+    contents: Sequence[SmallUpload],
+    write: WriteOptions,
     start_upload: Callable[[SmallUpload], Coroutine[None, None, int]],
-) -> None:  # fmt: skip
+) -> None:
     """Write each small content to its own upload as one chunk, and make them durable in one batch. ``start_upload``
     returns the id of a content's upload. Raises the same errors as ``ChunkWriter.run``."""
     async with sender.memory.hold(sum(len(content.data) for content in contents)):

@@ -66,6 +66,8 @@ class ResumedUploadVerifier:
                     return False
                 raise Unavailable(
                     f"no reachable member has all chunks of the upload to {upload.path}; start the members that are "
-                    "down, or abort the upload", outcome="not_applied", retry_after_s=1.0,
-                )  # fmt: skip
+                    "down, or abort the upload",
+                    outcome="not_applied",
+                    retry_after_s=1.0,
+                )
         return True

@@ -162,9 +162,16 @@ class UploadService:
     # Writing and appending to files
 
     async def put(
-        self, command: CommitCommand, body: UploadBody, write: WriteOptions, *, sha256: bytes | None = None, name: str
-        | None = None, more: bool = False, size: int | None = None,
-    ) -> Result:  # fmt: skip
+        self,
+        command: CommitCommand,
+        body: UploadBody,
+        write: WriteOptions,
+        *,
+        sha256: bytes | None = None,
+        name: str | None = None,
+        more: bool = False,
+        size: int | None = None,
+    ) -> Result:
         """Atomically write the body as a new version of a file, or append it. ``command``: the write, without size and
         content. ``sha256``: the digest that the client declared.
 
@@ -273,9 +280,16 @@ class UploadService:
         return received
 
     async def _put_chunks(
-        self, command: CommitCommand, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None,
-        *, more: bool, size: int | None,
-    ) -> Result:  # fmt: skip
+        self,
+        command: CommitCommand,
+        body: UploadBody,
+        sha256: bytes | None,
+        write: WriteOptions,
+        name: str | None,
+        *,
+        more: bool,
+        size: int | None,
+    ) -> Result:
         """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
         # An earlier attempt may have gone through another leader, whose entries must be applied here first.
@@ -678,9 +692,15 @@ def _commit_idempotency_key(name: str) -> str:
 
 def _command_from_plan(path: str, plan: UploadPlan) -> CommitFile:
     return CommitFile(
-        path, plan.size, content_type=plan.content_type, metadata=plan.metadata, if_match=plan.if_match,
-        if_absent=plan.if_absent, parents=plan.parents, lock=plan.lock,
-    )  # fmt: skip
+        path,
+        plan.size,
+        content_type=plan.content_type,
+        metadata=plan.metadata,
+        if_match=plan.if_match,
+        if_absent=plan.if_absent,
+        parents=plan.parents,
+        lock=plan.lock,
+    )
 
 
 def _with_upload_ack_mode(upload: UploadState, write: WriteOptions) -> WriteOptions:
