@@ -126,7 +126,7 @@ class Comparison:
             advice = (
                 "Get the current secrets from whoever ran the playbooks last, or set raftfs_tls_dir. Only if they are "
                 f"lost, or to rotate them, run site.yml with -e raftfs_replace_secrets={','.join(hosts_by_name)}. "
-                "That locks out the clients that use the old ones (docs/operations/ansible-secrets.md)."
+                "That locks out the clients that use the old ones (docs/operations/ansible.md#secrets)."
             )
             return [*problems, advice]
         if not self._directory.read(CA) and not self._given["has_members"]:
@@ -258,7 +258,7 @@ class Issuer:
         if CA not in self.written and not self._directory.read("ca.key"):
             raise AnsibleActionFail(
                 f"{name} needs a new certificate, but {self._directory.path}/ca.key is missing. Restore it, or "
-                "replace the CA (docs/operations/ansible-secrets.md)."
+                "replace the CA (docs/operations/ansible.md#secrets)."
             )
         options = [f"--days={host['days']}", *(f"--host={each}" for each in _names(host, part))]
         self._create([f"{name}.key", f"{name}.crt"], ["certs", "issue", ".", name, *options], inputs=[CA, "ca.key"])

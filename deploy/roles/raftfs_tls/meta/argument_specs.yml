@@ -12,7 +12,7 @@ argument_specs:
           Directory on the controller that contains ca.crt, and a NAME.crt and NAME.key for each service. NAME is the
           node ID for a member, and otherwise frontend-HOST, s3-HOST, webdav-HOST, backup-HOST, replicator-HOST or
           mount-HOST (for hosts in raftfs_clients). By default it is .pki or pki next to the inventory. Keep it out of
-          version control, unless its keys and tokens are encrypted (docs/operations/ansible-secrets.md).
+          version control, unless its keys and tokens are encrypted (docs/operations/ansible.md#secrets).
       raftfs_replace_secrets:
         type: str
         default: ""
