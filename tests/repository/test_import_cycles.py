@@ -1,6 +1,6 @@
 """Neither modules nor packages import each other in a cycle.
 
-Unlike the contracts in pyproject.toml, this counts imports under ``TYPE_CHECKING`` and in stubs. To remove a cycle,
+Unlike the contracts in .importlinter, this counts imports under ``TYPE_CHECKING`` and in stubs. To remove a cycle,
 move the shared type down, or describe what the lower module needs with a small protocol.
 """
 

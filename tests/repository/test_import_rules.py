@@ -1,4 +1,4 @@
-"""Each import contract in pyproject.toml rejects the imports that it should forbid, and accepts the allowed ones.
+"""Each import contract in .importlinter rejects the imports that it should forbid, and accepts the allowed ones.
 
 The contracts run over a skeleton of the package with planted imports; ``make test`` runs them over the work tree.
 """
@@ -9,12 +9,11 @@ import os
 import re
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
 
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, import_contracts
 
 FORBIDDEN = [
     ("raftfs/common/http/x.py", "import raftfs.client", "layers"),
@@ -83,7 +82,7 @@ ALLOWED = [
 
 @pytest.fixture
 def skeleton(tmp_path: Path) -> Path:
-    (tmp_path / "pyproject.toml").write_text((ROOT / "pyproject.toml").read_text())
+    (tmp_path / ".importlinter").write_text((ROOT / ".importlinter").read_text())
     for name in (found.relative_to(ROOT) for top in ("cli", "raftfs") for found in (ROOT / top).rglob("*.py")):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
@@ -114,8 +113,8 @@ def plant_imports(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
 
 
 def test_forbidden_imports_break_their_contract(skeleton: Path) -> None:
-    contracts = tomllib.loads((skeleton / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    names = {contract["id"]: contract["name"] for contract in contracts}
+    contracts = import_contracts()
+    names = {key: contract["name"] for key, contract in contracts.items()}
     assert set(names) == {contract for _, _, contract in FORBIDDEN}
     modules = plant_imports(skeleton, [(name, line) for name, line, _ in FORBIDDEN])
     code, output = lint_imports(skeleton)
@@ -127,8 +126,8 @@ def test_forbidden_imports_break_their_contract(skeleton: Path) -> None:
 
 
 def test_module_without_a_layer_breaks_each_layers_contract(skeleton: Path) -> None:
-    contracts = tomllib.loads((skeleton / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    packages = [package for contract in contracts for package in contract.get("containers", ())]
+    contracts = import_contracts()
+    packages = [package for contract in contracts.values() for package in contract.get("containers", "").split()]
     for package in packages:
         (skeleton / package.replace(".", "/") / "unlisted.py").touch()
     code, output = lint_imports(skeleton)

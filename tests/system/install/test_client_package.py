@@ -14,7 +14,7 @@ import pytest
 from raftfs.compatibility.client_only import SERVER_PACKAGES
 from raftfs.testing import LocalCluster
 from tests.support import releases
-from tests.support.repository import ROOT
+from tests.support.repository import ROOT, import_contracts
 from tests.system.install.clean_environment import CLEAN_ENV, run
 
 APPLICATION = """
@@ -228,9 +228,8 @@ def test_unusable_certificate_is_named(programs: Path, tmp_path: Path) -> None:
 
 
 def test_import_contract_protects_the_packages_that_are_left_out() -> None:
-    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    (contract,) = (contract for contract in contracts if contract["id"] == "client-package")
-    assert set(contract["protected_modules"]) == SERVER_PACKAGES
+    contract = import_contracts()["client-package"]
+    assert set(contract["protected_modules"].split()) == SERVER_PACKAGES
 
 
 def test_requirements_are_those_of_the_full_package() -> None:
