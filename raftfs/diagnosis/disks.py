@@ -1,0 +1,119 @@
+"""Checks of the members' disks: free space, what uses it, and storage faults."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from raftfs import limits
+from raftfs.diagnosis.queries import ClusterQueries
+from raftfs.diagnosis.results import Diagnosis, HealthProblem, MemberProbe, ProblemTemplate
+from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
+from raftfs.models import NodeReport
+from raftfs.models.monitoring import MemberUsage
+
+_STORAGE_FAULT: Final = ProblemTemplate(
+    "critical",
+    "storage",
+    "check that directory: its file system must be mounted, writable and not frozen, and it must belong to the node's "
+    "user; for too many open files, raise the node's limit. The node recovers by itself when the cause is gone",
+)
+_DISK_FULL: Final = ProblemTemplate(
+    "critical",
+    "disk",
+    'enlarge the disk, or find out what uses it with `raftfs cluster capacity`; see "Full disk" in the manual',
+)
+_DISK_NEARLY_FULL: Final = _DISK_FULL._replace(severity="warning")
+_HISTORY_AT_RISK: Final = ProblemTemplate(
+    "warning",
+    "history",
+    "enlarge the disks or free space (see `raftfs cluster capacity`). To keep a history even if writes then fail, run "
+    "`raftfs bucket set NAME --no-expendable-history`",
+)
+_WRITES_FAIL: Final = ProblemTemplate(
+    "critical", "disk", "give its file system more inodes or a larger quota, or see `raftfs cluster capacity`"
+)
+
+
+async def add_disk_usage(queries: ClusterQueries, found: Diagnosis) -> Diagnosis:
+    """Add what uses the disks, and replace the general advice for a full disk with that for its largest uses."""
+    try:
+        usage = await queries.disk_usage()
+    except RaftfsError as error:
+        return replace(found, usage_unknown=explain_unknown_usage(error))
+    advice = {member.id: member.advice for member in usage if member.advice}
+    findings = []
+    for finding in found.findings:
+        if finding.do == _DISK_FULL.advice and finding.where in advice:
+            findings.append(replace(finding, do="; ".join(advice[finding.where])))
+        else:
+            findings.append(finding)
+    findings += _find_growing_histories(usage)
+    findings += _find_pruned_histories(usage)
+    return replace(found, findings=tuple(findings), usage=tuple(usage))
+
+
+def _find_pruned_histories(usage: Sequence[MemberUsage]) -> list[HealthProblem]:
+    """Report each bucket once, with the latest that any member knows."""
+    texts = {
+        bucket: f"space is running out, so the oldest history of the bucket {bucket} is being pruned, or soon will be"
+        for member in usage
+        for bucket in member.histories_at_risk
+    }
+    pruned = [one for member in usage for one in member.pruned_histories]
+    for history in sorted(pruned, key=lambda one: one.until_ms):
+        texts[history.bucket] = history.notice
+    return [_HISTORY_AT_RISK.make_problem("cluster", texts[bucket]) for bucket in sorted(texts)]
+
+
+def _find_growing_histories(usage: Sequence[MemberUsage]) -> list[HealthProblem]:
+    """Report each bucket once, for the member with the least free space."""
+    findings: dict[str, HealthProblem] = {}
+    for member in sorted(usage, key=lambda member: member.free_bytes or 0):
+        for history in member.histories:
+            if history.will_fill_disk and history.bucket not in findings:
+                what = f"{history.describe()}, and will fill the disk if it keeps growing"
+                findings[history.bucket] = HealthProblem("warning", "history", member.id, what, history.advise())
+    return list(findings.values())
+
+
+def explain_unknown_usage(error: RaftfsError) -> str:
+    """Return a sentence about a failed request for the disk usage."""
+    reason = error.detail
+    if isinstance(error, Forbidden):
+        reason = "it is shown only to administrators of the whole tree"
+    elif isinstance(error, NoSuchRoute):
+        reason = "the responding node or frontend runs a release before 0.4.0"
+    return f"the usage of the disks is unknown: {reason}"
+
+
+def find_storage_faults(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+    """Trust a member's own report most. The others remember the last report of one that has stopped responding."""
+    responding = {view.id for view in probes if view.status is not None}
+    faults = {
+        member.id: member.storage_fault
+        for view in probes
+        for member in (() if view.status is None else view.status.members)
+        if member.storage_fault and (member.id == view.id or member.id not in responding)
+    }
+    for name, fault in sorted(faults.items()):
+        state = "cannot store data" if name in responding else "could not store data before it stopped responding"
+        yield _STORAGE_FAULT.make_problem(name, f"{state}: {fault}")
+
+
+def find_disk_problems(probe: MemberProbe, report: NodeReport) -> Iterator[HealthProblem]:
+    witness = None if probe.status is None else probe.status.witness
+    if witness is not None and witness.id == probe.id and witness.free_bytes is not None:
+        return  # see ``find_witness_problems``
+    where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
+    if report.full and report.free_bytes > report.reserve_bytes + limits.ROOM_BYTES_MIN:  # inodes, or a quota
+        cause = next((check.text for check in report.checks if check.name == "disk"), where)
+        without_advice = cause.rpartition(". ")[0] or cause
+        yield _WRITES_FAIL.make_problem(probe.id, without_advice)
+    elif report.full:
+        yield _DISK_FULL.make_problem(
+            probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
+        )
+    elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
+        yield _DISK_NEARLY_FULL.make_problem(probe.id, where)

@@ -1,0 +1,96 @@
+"""Checks of what a node reports about itself: readiness, storage and certificates."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from raftfs import limits
+from raftfs.diagnosis.disks import find_disk_problems
+from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
+from raftfs.models import CertificateReport, NodeReport
+
+_REDUNDANT_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
+"""Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
+_STALE_MEMBER_LIST: Final = ProblemTemplate(
+    "warning",
+    "members",
+    "follow the advice in the message above; do not run a recovery from this node, and connect to another node instead",
+)
+_UNREADABLE_CHUNK: Final = ProblemTemplate("warning", "permissions", "follow the advice in the message above")
+_UNVERIFIED_PAGES: Final = ProblemTemplate(
+    "warning",
+    "page_verification",
+    "run it on another build of Python, such as that of your distribution; its log names the cause",
+)
+_UNCONFIRMED_ENCRYPTION: Final = ProblemTemplate(
+    "warning",
+    "encryption",
+    "replace the member with one on an encrypted disk, or run `raftfs cluster settings encrypted_storage=0`. If a "
+    "cloud provider, the drive or ZFS encrypts the disk, verify that there: the node cannot see it",
+)
+_SLOW_FSYNC: Final = ProblemTemplate(
+    "warning",
+    "fsync",
+    "check what else is using the disk and whether it is failing (the node's log, smartctl); otherwise use a "
+    "faster disk",
+)
+_NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
+_CERT_REJECTED: Final = ProblemTemplate(
+    "warning", "certificate", "correct or restore the files before the node restarts, because it would then use them"
+)
+_CERT_EXPIRY: Final = ProblemTemplate(
+    "warning",
+    "certificate",
+    "run site.yml, or replace the certificate file, which the node reloads automatically; if systemd passes it as a "
+    "credential, restart the nodes one at a time",
+)
+
+
+def check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
+    if report is not None:
+        for check in report.checks:
+            if check.name == "members" and not check.ok:
+                yield _STALE_MEMBER_LIST.make_problem(report.id, check.text)
+
+
+def find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
+    report = probe.report
+    if report is None:
+        return
+    yield from find_disk_problems(probe, report)
+    if report.permission_problem:
+        yield _UNREADABLE_CHUNK.make_problem(probe.id, report.permission_problem)
+    if report.encryption_problem:
+        yield _UNCONFIRMED_ENCRYPTION.make_problem(
+            probe.id, f"cannot confirm the setting encrypted_storage=1: {report.encryption_problem}"
+        )
+    if report.verifies_pages is False:
+        yield _UNVERIFIED_PAGES.make_problem(
+            probe.id, "runs without page verification, so it may serve a corrupt database page until the next scrub"
+        )
+    if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
+        took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
+        yield _SLOW_FSYNC.make_problem(probe.id, took)
+    for certificate in report.certificates:
+        yield from _find_certificate_expiry(probe.id, certificate)
+        if certificate.reload_problem is not None:
+            yield _CERT_REJECTED.make_problem(probe.id, f"keeps its previous certificate: {certificate.reload_problem}")
+    yield from check_member_list(report)
+    for check in report.checks:
+        if not check.ok and check.name not in _REDUNDANT_CHECKS:
+            yield _NOT_READY.make_problem(probe.id, f"is not ready ({check.name}): {check.text}")
+
+
+def _find_certificate_expiry(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
+    """Report a certificate that has expired or expires soon, according to the local clock."""
+    if certificate.expires_ms is None:
+        return
+    left_s = certificate.expires_ms / 1000 - time.time()
+    is_early = certificate.warning_ms is not None and 1000 * time.time() < certificate.warning_ms
+    if left_s < limits.CERTIFICATE_WARNING_S and not is_early:
+        when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
+        found = _CERT_EXPIRY.make_problem(where, f"its certificate ({certificate.name}) or that of its CA {when}")
+        yield replace(found, severity="critical") if left_s < 0 else found
