@@ -9,7 +9,7 @@ from typing import Final, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.errors import InvalidRequest
-from raftfs.models import _Request
+from raftfs.models.base import _Request
 
 DISPLAY_CLAIMS: Final = ("preferred_username", "email", "name")
 """The claims for a person's display name, in order of preference. No binding can use these claims."""

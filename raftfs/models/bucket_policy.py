@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
-from raftfs.models import _Request, _Response
+from raftfs.models.base import _Request, _Response
 
 ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")

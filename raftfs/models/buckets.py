@@ -12,8 +12,9 @@ from pydantic import ConfigDict, Field, SerializerFunctionWrapHandler, model_ser
 from raftfs import limits
 from raftfs.common.buckets import SETTING_KEYS, BucketConfiguration, ObjectOwnership, VersioningStatus
 from raftfs.common.revisions import FileRevision
-from raftfs.models import Quota, _FileRevision, _Request, _Response
+from raftfs.models.base import _FileRevision, _Request, _Response
 from raftfs.models.object_lock import ObjectLockConfig, ObjectLockConfigRequest
+from raftfs.models.quotas import Quota
 
 CORS_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 NOTIFICATION_EVENTS: Final = (

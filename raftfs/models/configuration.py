@@ -13,9 +13,11 @@ from pydantic import ConfigDict, Field, model_validator
 from raftfs import limits
 from raftfs.common.buckets import ObjectOwnership, VersioningStatus
 from raftfs.common.net.tokens import public_share_name, share_name
-from raftfs.models import Grant, RetentionMode, _Request, _Response
+from raftfs.models.access import Grant
+from raftfs.models.base import _Request, _Response
 from raftfs.models.binding_conditions import BindingCondition
 from raftfs.models.buckets import CorsRule, NotificationRule, PublicAccessBlock
+from raftfs.models.files import RetentionMode
 from raftfs.models.lifecycle import LifecycleRule
 
 Section = Literal[

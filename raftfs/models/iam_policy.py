@@ -14,7 +14,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftfs.common import paths, permissions, policy_rules
-from raftfs.models import Grant, iam_actions
+from raftfs.models import iam_actions
+from raftfs.models.access import Grant
 from raftfs.models.bucket_policy import (
     ARN,
     EVERYONE,
@@ -26,13 +27,7 @@ from raftfs.models.bucket_policy import (
     statement_label,
 )
 from raftfs.models.iam_actions import format_names
-from raftfs.models.iam_resources import (
-    EVERYWHERE,
-    Scope,
-    check_scope_count,
-    parse_listing_condition,
-    parse_resources,
-)
+from raftfs.models.iam_resources import EVERYWHERE, Scope, check_scope_count, parse_listing_condition, parse_resources
 
 _ADMINISTRATION: Final = "admin:*"
 

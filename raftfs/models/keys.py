@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import Field
 
 from raftfs.limits import TRANSACTION_OPERATIONS_MAX
-from raftfs.models import _FileRevision, _Request, _Response, _VersionId
+from raftfs.models.base import _FileRevision, _Request, _Response, _VersionId
 from raftfs.models.transactions import ObjectConditionRequest
 
 

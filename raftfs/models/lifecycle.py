@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from raftfs import limits
-from raftfs.models import _Request, _Response, _Revision
+from raftfs.models.base import _Request, _Response, _Revision
 
 _AgeS = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX)]
 _Bytes = Annotated[int, Field(ge=0, le=limits.QUOTA_BYTES_MAX)]

@@ -10,7 +10,8 @@ from pydantic import Field
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
 from raftfs.common.wording import human_bytes
-from raftfs.models import PrunedHistory, _Request, _Response
+from raftfs.models.base import _Request, _Response
+from raftfs.models.history import PrunedHistory
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 

@@ -7,7 +7,8 @@ from typing import Self
 from pydantic import Field, model_validator
 
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.models import ObjectLock, RetentionMode, _FileRevision, _Request, _Response, _Retention
+from raftfs.models.base import _FileRevision, _Request, _Response
+from raftfs.models.files import ObjectLock, RetentionMode, _Retention
 
 
 class ObjectLockConfigRequest(_Request):

@@ -8,7 +8,8 @@ from pydantic import Field
 
 from raftfs import limits
 from raftfs.common.revisions import StoreRevision
-from raftfs.models import Bookmark, _Request, _Response
+from raftfs.models.base import _Request, _Response
+from raftfs.models.history import Bookmark
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 _SourceRevision = Annotated[StoreRevision, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]

@@ -7,7 +7,8 @@ from typing import Annotated, Self
 from pydantic import Field, model_validator
 
 from raftfs import limits
-from raftfs.models import Grant, TokenEntry, _Request, _Response, _Seconds
+from raftfs.models.access import Grant, TokenEntry
+from raftfs.models.base import _Request, _Response, _Seconds
 from raftfs.models.binding_conditions import BindingCondition, all_conditions
 
 _Text = Annotated[str, Field(min_length=1, max_length=limits.JWT_BYTES_MAX)]

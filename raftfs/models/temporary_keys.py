@@ -5,7 +5,8 @@ from __future__ import annotations
 from pydantic import Field
 
 from raftfs import limits
-from raftfs.models import Grant, _Request, _Response
+from raftfs.models.access import Grant
+from raftfs.models.base import _Request, _Response
 
 
 class TemporaryKeyRequest(_Request):

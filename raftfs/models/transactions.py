@@ -9,8 +9,9 @@ from pydantic import ConfigDict, Field, model_validator
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import Conflict
 from raftfs.limits import CLOCK_MS_MAX, COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
-from raftfs.models import (
-    REVISION_MAX,
+from raftfs.models.base import REVISION_MAX, _FileRevision, _Request, _Response, _StoreRevision, _VersionId
+from raftfs.models.buckets import BucketPatch
+from raftfs.models.files import (
     Author,
     CopyRequest,
     Entry,
@@ -19,13 +20,7 @@ from raftfs.models import (
     MoveRequest,
     ObjectLockRequest,
     PublicRequest,
-    _FileRevision,
-    _Request,
-    _Response,
-    _StoreRevision,
-    _VersionId,
 )
-from raftfs.models.buckets import BucketPatch
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.replication import MarkerChange
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pydantic import Field
 
 from raftfs.common.revisions import StoreRevision
-from raftfs.models import WatchEvent, _Request, _Response, _StoreRevision
+from raftfs.models.base import _Request, _Response, _StoreRevision
+from raftfs.models.history import WatchEvent
 
 
 class ChangeList(_Response):

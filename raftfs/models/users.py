@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pydantic import ConfigDict, Field
 
-from raftfs.models import Grant, _Request, _Response, _Seconds
+from raftfs.models.access import Grant
+from raftfs.models.base import _Request, _Response, _Seconds
 
 
 class _SecretRequest(_Request):

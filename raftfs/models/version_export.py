@@ -5,7 +5,8 @@ from __future__ import annotations
 from pydantic import Field
 
 from raftfs.common.revisions import FileRevision, StoreRevision
-from raftfs.models import Author, ObjectLock, _Response
+from raftfs.models.base import _Response
+from raftfs.models.files import Author, ObjectLock
 
 
 class ExportedVersion(_Response):
