@@ -43,17 +43,18 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     ("server/service/cluster/status.py", "\n\n\n_encoder =", '\n    mood: str = "sunny"\n\n\n_encoder ='),
     (
-        "server/state/commands.py",
+        "server/state/commands/files.py",
         "    parents: bool = False\n    exist_ok: bool = False\n",
         "    parents: bool = False\n    exist_ok: bool = False\n"
         f'    label: Annotated[str, Added({NEXT_FORMAT})] = ""\n',
     ),
     (
-        "server/state/commands.py",
-        "\nif TYPE_CHECKING:\n    Command:",
+        "server/state/commands/files.py",
+        "\nclass ChunkRef(",
         f"\n@declare(Weight.LIGHT, Space.FREE, Changes.DATA, Standby.ACCEPTS, since={NEXT_FORMAT})\n"
-        "class Stamp(BaseCommand, frozen=True, tag=True):\n    path: str\n\n\nif TYPE_CHECKING:\n    Command:",
+        "class Stamp(BaseCommand, frozen=True, tag=True):\n    path: str\n\n\nclass ChunkRef(",
     ),
+    ("server/state/commands/__init__.py", "import Stat as Stat\n", "import Stamp as Stamp, Stat as Stat\n"),
     (
         "server/state/formats.py",
         "tuple[str, ...]]] = {",

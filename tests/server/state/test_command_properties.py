@@ -9,7 +9,7 @@ import pytest
 
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
-from raftfs.server.state.command_properties import Standby, added_fields
+from raftfs.server.state.command_properties import BaseCommand, Standby, added_fields
 
 COMMANDS = get_args(c.Command)
 NEW_COMMAND = """
@@ -71,3 +71,9 @@ def test_object_lock_guards_every_command_that_changes_files(machine):
         c.AmendVersion,
         c.TagVersion,  # the tags of a locked version may change
     }
+
+
+def test_every_exported_command_can_be_decoded():
+    """``commands.encoding`` must import a new module of commands before it builds their union."""
+    exported = {kind for kind in vars(c).values() if isinstance(kind, type) and issubclass(kind, BaseCommand)}
+    assert exported == set(COMMANDS)

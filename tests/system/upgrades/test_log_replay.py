@@ -181,7 +181,7 @@ def test_hash_comparison_detects_a_changed_limit_of_the_active_format(tmp_path: 
 @pytest.mark.deep
 def test_hashing_error_messages_would_make_releases_diverge(tmp_path: Path) -> None:
     """This is why the state hash omits ``detail``: two releases may word an error differently."""
-    hashing = ("server/state/commands.py", "            result.replayed,\n", "            result.detail,\n")
+    hashing = ("server/state/commands/encoding.py", "            result.replayed,\n", "            result.detail,\n")
     old, new = build_release(tmp_path / "old", hashing), build_release(tmp_path / "next", *NEXT_EDITS, hashing)
     entries = [[switch_format(UNDECIDED, FORMAT_VERSION)], [encode(Envelope(Remove("/a"), 1))]]
     assert state_hash(apply(tmp_path / "1", entries, old)) != state_hash(apply(tmp_path / "2", entries, new))
