@@ -22,7 +22,6 @@ from tests.support.repository import ROOT
 FILES_WITH_ALIASES = (
     # These tell the users of earlier releases what has been renamed.
     "CHANGELOG.md",
-    "docs/operations/upgrade.md",
     "docs/reference/cli.md",
     "docs/design/",
 )
