@@ -43,9 +43,12 @@ ALL_IN_MEMORY := $(if $(MEMORY),TMPDIR=$(MEMORY))
 SOME_IN_MEMORY := RAFTFS_TEST_MEMORY=$(MEMORY)
 
 ENVIRONMENT := $(PYTHON) scripts/environment.py
+INSTALL_CLIENTS := scripts/clients.sh && scripts/clients.sh --sign-in && scripts/clients.sh --helm
 BIN := .venv/bin
 # Runs targets at the same time. If one fails, the others still finish, so that one run shows all errors.
 TOGETHER := $(MAKE) --no-print-directory --jobs --keep-going --output-sync=target
+# The first half of `make test-cluster`; `ci-cluster` replaces it.
+INTEGRATION_STEP := pytest-integration
 
 # Where this variable is set, Python stores no compiled modules, and each of thousands of short processes would compile
 # all that it imports.
@@ -74,10 +77,8 @@ test-changed:  ## `make test`, and the slower tests nearest to your changes sinc
 
 test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: 24 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
-	@scripts/clients.sh
-	@scripts/clients.sh --sign-in
-	@scripts/clients.sh --helm
-	@$(MAKE) --no-print-directory --jobs=1 --keep-going pytest-integration cluster-and-checks
+	@$(INSTALL_CLIENTS)
+	@$(MAKE) --no-print-directory --jobs=1 --keep-going $(INTEGRATION_STEP) cluster-and-checks
 
 test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 4 minutes
 	@$(ENVIRONMENT) test clients
@@ -94,9 +95,7 @@ test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and acces
 test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 5 minutes, and root
 	@$(ENVIRONMENT) test clients conformance deploy docs
 	@scripts/packages.sh
-	@scripts/clients.sh
-	@scripts/clients.sh --sign-in
-	@scripts/clients.sh --helm
+	@$(INSTALL_CLIENTS)
 	@$(BIN)/python -m tests.rotation $(SLICE)
 
 test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
@@ -196,3 +195,44 @@ pytest-integration:
 pytest-cluster:
 	+@$(SOME_IN_MEMORY) $(BIN)/python -m pytest -m "cluster and not deep" $(CLUSTER_WORKERS) \
 		--dist loadfile --no-loadscope-reorder $(PYTEST) $(ALLOW_NO_MATCH)
+
+# The stages as .ci/run calls them. To keep both cores busy, steps that mostly wait run beside steps that compute. Checks
+# that run early here are repeated by their own stages, which find the results in the caches of mypy and Sphinx.
+.PHONY: ci-setup ci-clients ci-cluster ci-nemesis
+.PHONY: install-packages install-clients clients-and-types conda-smoke check-docs-when-idle integration-and-slice
+
+ci-setup:
+	@$(TOGETHER) install-packages clients-and-types
+
+ci-clients:
+	@$(ENVIRONMENT) test clients docs
+	@$(TOGETHER) test-clients conda-smoke check-docs-when-idle
+
+ci-cluster: INTEGRATION_STEP := integration-and-slice
+ci-cluster: test-cluster
+
+# A nemesis runs alone, because it also checks that the cluster stays available.
+ci-nemesis:
+	@$(MAKE) --no-print-directory --jobs=1 test-nemesis test-slice SLICE=--machine=idle
+
+install-packages:
+	@scripts/packages.sh
+
+install-clients:
+	@$(INSTALL_CLIENTS)
+	@scripts/conda_smoke.sh --install
+
+clients-and-types:
+	@$(ENVIRONMENT) test clients docs
+	@$(TOGETHER) install-clients check-types check-systems
+
+conda-smoke:
+	@scripts/conda_smoke.sh
+
+check-docs-when-idle:
+	@nice -n 19 $(MAKE) --no-print-directory check-docs
+
+# A slice mostly waits, so it takes the place of one worker. Its libraries are installed before any test starts.
+integration-and-slice:
+	@$(ENVIRONMENT) clients deploy
+	@$(TOGETHER) pytest-integration INTEGRATION_WORKERS=-n3 test-slice SLICE=--machine=busy
