@@ -20,6 +20,7 @@ from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, Retention
+from raftfs.server.state.reads.entries import open_version, stat_path
 from tests.recorders.random_commands import DAY_MS, HOUR_MS, RandomCommands
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.recorded_logs import RecordedEntry, hash_rows, log_path, write_log
@@ -68,7 +69,9 @@ class Recorder(Driver):
 
     def expire(self, top: str, paths: list[str]) -> None:
         """Nominate all of ``paths``, so that the state machine has to decide which are due."""
-        files = [c.SourceFile(path, stat.revision) for path in paths if (stat := self.reader.stat(path))]
+        files = [
+            c.SourceFile(path, stat.revision) for path in paths if (stat := self.reader.run_query(stat_path, path))
+        ]
         page = self.reader.run_query(scan_stored_rules, top, "", self.now_ms)
         totals = PassTotals(len(page.files), page.file_bytes, page.versions, page.version_bytes, page.locked)
         self.must(c.Expire(top, self.reader.run_query(lifecycle_version, top), files, paths, totals))
@@ -144,7 +147,7 @@ def record_erasure_and_compaction(log: Recorder) -> None:
         return number
 
     log.must(c.CommitFile("/erased", 100, upload=upload(100)))
-    content = log.reader.open("/erased").content
+    content = log.reader.run_query(open_version, "/erased").content
     log.must(c.ReplaceChunk(content, 0, upload(100)))
     log.must(c.Append("/erased", 3, data=b"end"))
     log.must(c.CompactAppends(content, 100, c.ChunkRef(blake3(b"end").digest(), 3)))
@@ -153,7 +156,7 @@ def record_erasure_and_compaction(log: Recorder) -> None:
     log.must(c.Erase([], [log.newest_queued_erasure()], seal=True))
     source = c.SourceFile("/erased", log.stat("/erased").revision)
     log.must(c.PatchFile(c.CommitFile("/erased", 100, sources=[source]), [c.Patch(5, b"new")]))
-    log.must(c.CompactPatches(log.reader.open("/erased").content, upload(100)))
+    log.must(c.CompactPatches(log.reader.run_query(open_version, "/erased").content, upload(100)))
 
 
 def main() -> None:

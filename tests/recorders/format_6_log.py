@@ -20,6 +20,9 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.lease_claims import Claim
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.housekeeping import has_expired_uploads
+from raftfs.server.state.reads.standby import is_standby_read_only
 from raftfs.server.state.rules import RULES
 from tests.recorders import format_5_log
 from tests.recorders.random_commands import DAY_MS, RandomCommands
@@ -93,7 +96,7 @@ def record_queued_truncation(log: Recorder) -> None:
         for number in range(3):
             log.must(c.UploadChunk(upload, 100 * number, chunk(upload * 10 + number)))
         log.must(command("/queued/file", 300, upload=upload))
-    content = log.reader.open("/queued/file").content
+    content = log.reader.run_query(open_version, "/queued/file").content
     log.must(c.Forget("/queued/file", [log.stat("/queued/file").revision]))
     queued = log.newest_queued_erasure()
     while log.must(c.TruncateContent(content, 300, queued)).pruned:
@@ -118,10 +121,12 @@ def record_sequences(log: Recorder) -> None:
     log.must(c.UploadChunk(uploads[0], 200, chunk(2)))  # a repetition
     log.do(c.UploadChunk(uploads[0], 0, chunk(9, 400)))  # merges more chunks than SMALL_LIMITS allows
     log.must(c.CommitFile("/copied", 300, upload=uploads[1]))
-    log.must(c.UploadCopy(uploads[2], 300, [c.ContentRange(log.reader.open("/copied").content, 100, 200)]))
+    log.must(
+        c.UploadCopy(uploads[2], 300, [c.ContentRange(log.reader.run_query(open_version, "/copied").content, 100, 200)])
+    )
     log.must(c.UploadAbort(uploads[3]))
     log.wait(1000)
-    while log.reader.has_expired_uploads(log.now_ms):
+    while log.reader.run_query(has_expired_uploads, log.now_ms):
         log.must(c.UploadExpire())
 
     for offset in (5, 150, 7):
@@ -165,7 +170,7 @@ def record_phase(log: Recorder, commands: RandomFormat6Commands, focus: tuple[st
     commands.focus = focus
     for _ in range(ENTRIES_PER_PHASE):
         commands.apply_entry()
-    while log.reader.are_standby_paths_read_only():
+    while log.reader.run_query(is_standby_read_only):
         promotion = commands.replicated_transaction(is_promoted=True)
         log.do(replace(promotion, marker=replace(promotion.marker, is_hidden=False)))
     log.term += 1
@@ -183,7 +188,7 @@ def record(path: Path, seed: int, rounds: int, **rules: Any) -> None:
         rng = random.Random(seed)
         log.switch(0, 5)
         older = RandomCommands(log, rng)
-        while len(log.entries) < FORMAT_5_ENTRIES or log.reader.are_standby_paths_read_only():
+        while len(log.entries) < FORMAT_5_ENTRIES or log.reader.run_query(is_standby_read_only):
             older.apply_entry()
         log.switch(5, 6)
         log.must(c.SetSettings({"retention_days_max": None}))

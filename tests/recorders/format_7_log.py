@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from raftfs.common.policy_rules import USER_NAME
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
+from raftfs.server.state.reads.standby import read_standby_marker
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.recorders import format_5_log, format_6_log
 from tests.recorders.format_6_log import Recorder
@@ -79,7 +80,7 @@ def record_tags_on_standby(log: Recorder) -> None:
     log.write("/tagged/file")
     for is_promoted, code in ((False, c.Code.READ_ONLY), (True, c.Code.OK)):
         marker = StandbyMarker("source", ["/tagged"], is_promoted=is_promoted)
-        stored = log.reader.standby_marker()
+        stored = log.reader.run_query(read_standby_marker)
         log.must(c.Transaction([], [], StandbyMarkerChange(0 if stored is None else stored.version, marker)))
         assert log.do(tag).code is code
 

@@ -13,6 +13,9 @@ from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, Retention
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.reads.standby import read_standby_marker
 from raftfs.server.state.standby_markers import Lag, StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.reference_model.random_histories import draw_weighted
@@ -78,7 +81,9 @@ class RandomCommands:
         return self.path() if self.chance(0.8) else self.directory()
 
     def revision(self, path: str) -> int:
-        page = self.reader.history(path, limit=6) if self.reader.stat(path) else None
+        page = (
+            self.reader.run_query(list_path_history, path, limit=6) if self.reader.run_query(stat_path, path) else None
+        )
         return self.pick(*page.entries).stat.revision if page and page.entries else self.driver.machine.revision
 
     def metadata(self) -> dict[str, str]:
@@ -152,7 +157,7 @@ class RandomCommands:
         return c.Transaction(conditions, operations, authors=authors)
 
     def replication(self) -> c.Transaction:
-        stored = self.reader.standby_marker()
+        stored = self.reader.run_query(read_standby_marker)
         marker = StandbyMarker(
             "source", ["/b"], len(self.reader.run_query(load_snapshots)), is_promoted=self.chance(0.7)
         )
@@ -188,7 +193,9 @@ class RandomCommands:
         top = self.stored("SELECT path FROM lifecycle", "/a")
         version = self.stored(f"SELECT version FROM lifecycle WHERE path = '{top}'", 1)
         paths = sorted({self.path("/" + top.split("/")[1]) for _ in range(self.pick(0, 5, 9, 9))})
-        files = [c.SourceFile(path, stat.revision) for path in paths if (stat := self.reader.stat(path))]
+        files = [
+            c.SourceFile(path, stat.revision) for path in paths if (stat := self.reader.run_query(stat_path, path))
+        ]
         if files and self.chance(0.2):
             files[0] = c.SourceFile(files[0].path, self.revision(files[0].path))
         return c.Expire(top, version, files, paths, self.pick(None, PassTotals(1, 2, 3, 4)))
@@ -249,7 +256,7 @@ class RandomCommands:
     def cluster(self) -> Makers:
         claim = self.claim()
         path = self.pick("/a/f", "/a/g")
-        inode = stat.inode if (stat := self.reader.stat(path)) and self.chance(0.5) else None
+        inode = stat.inode if (stat := self.reader.run_query(stat_path, path)) and self.chance(0.5) else None
         table = self.pick((0,), (1,), (2, [["n1", "n2"]] * 256, [], "n3"))
         return [
             (3, self.settings),

@@ -11,6 +11,10 @@ from raftfs.common.buckets import SETTING_KEYS, BucketConfiguration, CorsRule, N
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.anonymous_writers import token_of
 from raftfs.server.state.access.tokens import digest_grants, find_token, load_token
+from raftfs.server.state.reads.access import read_shares
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.reads.standby import read_standby_marker
 from raftfs.server.state.standby_markers import (
     DirectoryTimestamps,
     EntryTimestamps,
@@ -48,7 +52,9 @@ class RandomFormat6Commands(RandomCommands):
         if isinstance(command, c.CreatePersonalKey):
             return self.stored("SELECT id FROM token WHERE kind = 'session'", 0)
         if isinstance(command, c.CommitFile | c.Remove | c.UploadBegin) and self.chance(0.1):
-            policies = [share for share in self.reader.shares(self.driver.now_ms) if share.policy is not None]
+            policies = [
+                share for share in self.reader.run_query(read_shares, self.driver.now_ms) if share.policy is not None
+            ]
             return token_of(self.pick(*policies)) if policies else 0
         if self.chance(0.45 if "credentials" in self.focus else 0.08):
             return self.stored("SELECT id FROM token", 0)
@@ -70,7 +76,7 @@ class RandomFormat6Commands(RandomCommands):
 
     def past_revision(self, path: str) -> int:
         """Return the revision of a version or a delete marker."""
-        page = self.reader.history(path, limit=12)
+        page = self.reader.run_query(list_path_history, path, limit=12)
         revisions = [one.stat.revision for one in page.entries] + [one.revision for one in page.removals]
         return self.pick(*revisions) if revisions else 1
 
@@ -78,7 +84,7 @@ class RandomFormat6Commands(RandomCommands):
         return self.past_revision(path)
 
     def version_id(self, path: str) -> str:
-        page = self.reader.history(path, limit=12)
+        page = self.reader.run_query(list_path_history, path, limit=12)
         known = [one.stat.version_id or str(one.stat.revision) for one in page.entries]
         known += [one.version_id or str(one.revision) for one in page.removals]
         return self.pick("null", "unknown", *known, *known)
@@ -236,7 +242,7 @@ class RandomFormat6Commands(RandomCommands):
         ]
 
     def replicated_transaction(self, *, is_promoted: bool) -> c.Transaction:
-        stored = self.reader.standby_marker()
+        stored = self.reader.run_query(read_standby_marker)
         revision = self.driver.machine.revision + self.pick(-5, 5)
         marker = StandbyMarker("source", list(TOPS), revision, self.past_ms(), is_promoted=is_promoted)
         directory = DirectoryTimestamps(self.directory(), self.past_ms(), self.past_ms(), self.past_ms())
@@ -252,7 +258,7 @@ class RandomFormat6Commands(RandomCommands):
         return replace(self.transaction_with_ids(), marker=change)
 
     def standby(self) -> Makers:
-        stored = self.reader.standby_marker()
+        stored = self.reader.run_query(read_standby_marker)
         paths = [self.pick(self.path(), self.kept_path()) for _ in range(self.pick(1, 1, 3))]
         revisions = {path: [self.past_revision(path) for _ in range(3)] for path in paths}
         withheld = self.stored("SELECT path FROM withheld_version", "/")
@@ -300,7 +306,7 @@ class RandomFormat6Commands(RandomCommands):
 
     def imported_share(self) -> c.ImportShare:
         path = self.entry()
-        stat = self.reader.stat(path)
+        stat = self.reader.run_query(stat_path, path)
         digest = self.pick(None, self.digest())
         return c.ImportShare(
             name=self.new_name(),

@@ -235,7 +235,11 @@ READ_ONLY = {
     "lifecycle/candidates",
     "lifecycle/scan",
     "recovery/exports",
-    "reader",
+    "reads/chunks",
+    "reads/connection",
+    "reads/contents",
+    "reads/exports",
+    "reads/paging",
 }
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "space_usage", "wiping"}
 """Modules of ``raftfs/server/state`` that are not involved in applying commands."""

@@ -18,6 +18,7 @@ import pytest
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef
+from raftfs.server.state.reads.chunks import chunks_by_digest
 from raftfs.testing import LocalCluster
 
 MIB = 1024 * 1024
@@ -105,7 +106,7 @@ def count_open_files(pid: int) -> int:
 def _referenced_chunks(data_dir: Path) -> Iterator[ChunkRef]:
     after = b""
     with closing(Reader(data_dir / "state.db")) as reader:
-        while page := reader.chunks_by_digest(after, _PAGE_CHUNKS):
+        while page := reader.run_query(chunks_by_digest, after, _PAGE_CHUNKS):
             yield from page
             after = page[-1].digest
 

@@ -18,6 +18,7 @@ from raftfs.server.chunks import is_whole
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import summarize_uploads
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.chunks import chunks_by_digest
 
 _POLL_S: Final = 1.0
 _PAGE_CHUNKS: Final = 1000
@@ -60,7 +61,7 @@ def find_missing_replicas(data_dirs: Mapping[str, Path]) -> list[str]:
 def _check_replicas(member: str, data_dir: Path) -> Iterator[str]:
     with closing(Reader(data_dir / "state.db")) as reader:
         table, after = reader.placement(), b""
-        while page := reader.chunks_by_digest(after, _PAGE_CHUNKS):
+        while page := reader.run_query(chunks_by_digest, after, _PAGE_CHUNKS):
             for chunk in page:
                 is_owner = table.owns_slot(member, chunk.digest[0])
                 if is_owner and not is_whole(data_dir / "chunks", chunk.digest, chunk.length, read=True):

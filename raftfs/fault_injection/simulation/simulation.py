@@ -56,6 +56,7 @@ from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
+from raftfs.server.state.reads.contents import verify_packed_contents
 
 _FAULT_PHASE_S: Final = (1.5, 3.5)
 _RETENTION_FAULT_PHASE_S: Final = 10.0
@@ -454,7 +455,7 @@ class Simulation:
             scenarios = EvictionScenarios(self._loop, self._nodes, self._network, self._oracle, self._trace)
             await scenarios.run(self._plant.script)
         for node in serving:
-            for corruption in node.service.reader.verify_packed_contents(0)[2]:
+            for corruption in node.service.reader.run_query(verify_packed_contents, 0)[2]:
                 self._oracle.report_node_failure(node.name, corruption)
             for what, _ in node.service.repair.list_corruptions():  # no simulated fault may corrupt a pack
                 self._oracle.report_node_failure(node.name, CorruptData(what))

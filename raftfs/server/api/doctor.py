@@ -34,7 +34,8 @@ from raftfs.server.frontend.upstream import forward_headers, read_small_body
 from raftfs.server.service import ReadOptions
 from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.service import Service
-from raftfs.server.state import Reader
+from raftfs.server.state.reads.access import read_bindings
+from raftfs.server.state.reads.standby import is_standby_read_only, read_lag_reports, read_standby_marker
 
 _READ_OPTIONS: Final = ReadOptions(timeout_s=limits.DOCTOR_ASK_S_MAX)
 
@@ -104,16 +105,18 @@ class _NodeQueries:
         return await self._service.disk_usage.collect_member_reports(limits.DOCTOR_ASK_S_MAX)
 
     async def bindings(self) -> Sequence[Binding]:
-        return [Binding(**binding_json(self._service, one)) for one in self._service.reader.bindings()]
+        return [Binding(**binding_json(self._service, one)) for one in self._service.reader.run_query(read_bindings)]
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
-        reports, _ = await self._service.files.query(None, _READ_OPTIONS, Reader.lag_reports)
+        reports, _ = await self._service.files.query(
+            None, _READ_OPTIONS, lambda reader: reader.run_query(read_lag_reports)
+        )
         return [(one.source, one.target) for one in reports if one.lag.is_diverged]
 
     async def standby_paths(self) -> Sequence[str]:
         reader = self._service.reader
-        stored = reader.standby_marker()
-        return stored.marker.paths if stored is not None and reader.are_standby_paths_read_only() else ()
+        stored = reader.run_query(read_standby_marker)
+        return stored.marker.paths if stored is not None and reader.run_query(is_standby_read_only) else ()
 
     async def buckets(self) -> Sequence[Bucket]:
         found = list[Bucket]()

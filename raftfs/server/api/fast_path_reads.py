@@ -28,6 +28,7 @@ from raftfs.server.api.files.reading import exceeds_frame, file_response, head_r
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
 from raftfs.server.service.options import ReadInfo, ReadOptions
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
 
 if TYPE_CHECKING:
@@ -136,13 +137,13 @@ class FastPathReads:
 
     def _respond_to_mount_lookup(self, call: FastPathCall, info: ReadInfo) -> None:
         reader = self._service.reader
-        if (stat := reader.stat(call.request.path)) is not None:
+        if (stat := reader.run_query(stat_path, call.request.path)) is not None:
             stat, info = self._service.files.with_bucket_state(stat, info)
         response = mount_lookup_response(reader, stat, info, call.request)
         call.fall_back_to_slow_path(partial(return_or_raise, response))  # which frames it for the kind of connection
 
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> None:
-        if (stat := self._service.reader.stat(call.request.path, revision)) is None:
+        if (stat := self._service.reader.run_query(stat_path, call.request.path, revision)) is None:
             raise NotFound(f"{call.request.path} does not exist")
         stat, info = self._service.files.with_bucket_state(stat, self._service.files.with_object_lock(info, stat))
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection

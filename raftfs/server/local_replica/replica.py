@@ -26,6 +26,7 @@ from raftfs.server.service.files.misses import describe_missing_file
 from raftfs.server.service.files.piece_reader import PieceRange
 from raftfs.server.service.files.reads import find_piece_ranges, framed_entry
 from raftfs.server.state.commands import FileVersion, Stat
+from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.storage.read_hooks import HooksUnavailable
 from raftfs.server.state.tables.patches import find_patched
 
@@ -178,7 +179,11 @@ class _Batch:
 
     def _look_up_file(self, read: LocalRead) -> _Lookup:
         bucket = self._state.buckets.state_of(read.path)
-        found = self._reader.stat(read.path) if read.is_head else self._reader.open(read.path)
+        found = (
+            self._reader.run_query(stat_path, read.path)
+            if read.is_head
+            else self._reader.run_query(open_version, read.path)
+        )
         if found is None:
             return LocalResponse(None, bucket.stamp, miss=describe_missing_file(self._reader, bucket, read.path))
         stat = bucket.with_version_id(found if isinstance(found, Stat) else found.stat)

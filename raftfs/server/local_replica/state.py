@@ -9,6 +9,7 @@ from pathlib import Path
 from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Stat
+from raftfs.server.state.reads.entries import read_object_lock
 from raftfs.server.state.storage.database_view import DatabaseView
 from raftfs.server.state.storage.wal_checksums import WalPosition
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
@@ -58,7 +59,7 @@ class LocalState:
         self._transaction.close()
 
     def has_object_lock(self, stat: Stat) -> bool:
-        return self._has_object_locks and self.reader.object_lock(stat) is not None
+        return self._has_object_locks and self.reader.run_query(read_object_lock, stat) is not None
 
     def close(self) -> None:
         with suppress(sqlite3.DatabaseError):  # the transaction has met pages of different states

@@ -18,6 +18,7 @@ from raftfs.server.chunks.replica_files import (
 )
 from raftfs.server.chunks.store import chunk_path, list_digests
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.chunks import read_chunk_length
 
 
 class IntactSource(NamedTuple):
@@ -44,7 +45,7 @@ class StoppedChunkStore:
 
     def find_source(self, digest: bytes, reader: Reader) -> IntactSource | None:
         """Return a file, in the store or in quarantine, from which the node can restore a referenced chunk."""
-        length = reader.chunk_length(digest)
+        length = reader.run_query(read_chunk_length, digest)
         if length is None:
             return None
         quarantined = [directory / digest.hex() for directory in self._quarantines]

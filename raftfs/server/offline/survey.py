@@ -26,6 +26,8 @@ from raftfs.server.offline.chunk_check import StoppedChunkStore
 from raftfs.server.state import ChunkUse, Reader, StateMachine, commands, copy_database
 from raftfs.server.state.commands import ChunkRef, Code, Result, decode_envelope
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses, find_content_uses
+from raftfs.server.state.reads.chunks import chunks_by_digest, read_chunk_length
+from raftfs.server.state.reads.contents import verify_packed_contents
 from raftfs.server.state.storage.schema import load_membership_configuration
 
 _PREFIX_BYTES: Final = 6  # of a digest: enough to distinguish millions of chunks
@@ -282,7 +284,7 @@ def iter_missing_chunks(
     from its own files. ``read``: also verify the digests."""
     files = StoppedChunkStore(store)
     after = b""
-    while page := reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS):
+    while page := reader.run_query(chunks_by_digest, after, limits.BACKFILL_PAGE_CHUNKS):
         for chunk in page:
             if is_expected(chunk.digest) and not files.is_usable(chunk.digest, chunk.length, reader, read=read):
                 yield chunk
@@ -300,7 +302,7 @@ def _held_digest_prefixes(reader: Reader, store: Path, *, read: bool) -> bytes:
     files = StoppedChunkStore(store)
     prefixes = bytearray()
     for digest in heapq.merge(iter_stored_chunks(store), files.iter_only_quarantined()):
-        length = reader.chunk_length(digest)
+        length = reader.run_query(read_chunk_length, digest)
         if length is not None:
             is_held = files.is_usable(digest, length, reader, read=read)
         else:  # a survivor with a longer log may reference it
@@ -326,7 +328,7 @@ def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:
     lengths = dict[int, int]()
     after: int | None = 0
     while after is not None:
-        after, _, corruptions = reader.verify_packed_contents(after)
+        after, _, corruptions = reader.run_query(verify_packed_contents, after)
         lengths.update((corruption.content, corruption.length) for corruption in corruptions)
     uses = reader.run_query(find_content_uses, lengths) if lengths else {}
     return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])

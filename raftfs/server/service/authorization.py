@@ -58,6 +58,16 @@ from raftfs.server.state.access.tokens import (
 from raftfs.server.state.commands import Command, Grant, Share, Snapshot, Stat, Token
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.locking.leases import list_leases
+from raftfs.server.state.reads.access import (
+    is_share_valid,
+    read_public_shares,
+    read_s3_secret,
+    read_share,
+    read_shares,
+    read_shares_of_token,
+    read_tokens,
+)
+from raftfs.server.state.reads.entries import stat_path
 
 T = TypeVar("T")
 _REVOKED: Final = "the token or certificate was revoked, or has expired"
@@ -98,7 +108,7 @@ def require_revision_access(reader: Reader, path: str, revision: StoreRevision) 
     version is allowed, because a client that resumes a download sends the revision at which it started."""
     if not is_share_visitor():
         return
-    now, then = reader.stat(path), reader.stat(path, revision)
+    now, then = reader.run_query(stat_path, path), reader.run_query(stat_path, path, revision)
     if now is None or then is None or (now.inode, now.revision) != (then.inode, then.revision):
         require_history_access()
 
@@ -109,7 +119,7 @@ def require_version_access(reader: Reader, found: Stat, needed: Need) -> None:
     if has_role(needed, found.path):
         return
     with suppress(NotADirectory):
-        current = reader.stat(found.path)
+        current = reader.run_query(stat_path, found.path)
         if current is not None and (current.inode, current.revision) == (found.inode, found.revision):
             return
     require_role(needed, found.path)
@@ -150,7 +160,7 @@ def require_visible_entry(reader: Reader, path: str) -> None:
     if public_shares.stands_for_version(share):  # ``require_valid_credentials`` checks the entry itself
         return
     with suppress(NotADirectory):
-        if (found := reader.stat(path)) is not None:
+        if (found := reader.run_query(stat_path, path)) is not None:
             if (public_shares.allows_listing if found.is_directory else public_shares.allows_reading)(share, path):
                 return
             if path == share.path:
@@ -206,9 +216,9 @@ def visible_leases(now_ms: int, reader: Reader) -> list[Lease]:
 def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Share]:
     """Return the shares that the current caller may revoke; with ``token``, only that token's shares."""
     with reader.transaction():
-        found = reader.shares(now_ms)
+        found = reader.run_query(read_shares, now_ms)
         if token is not None:
-            created = {share.id for share in reader.shares_created_by_token(token)}
+            created = {share.id for share in reader.run_query(read_shares_of_token, token)}
             found = [share for share in found if share.id in created]
     found.sort(key=lambda share: (share.path, share.created_ms))  # the ids of imported shares are in no order
     return [share for share in found if has_role("publish", share.path)]
@@ -219,7 +229,7 @@ def revocable_tokens(reader: Reader) -> list[Token]:
     owner = current_caller().record
     return [
         token
-        for token in reader.tokens()
+        for token in reader.run_query(read_tokens)
         if all(has_role(role, path) for role, path, _ in permissions_to_manage(token))
         or may_revoke_as_owner(owner, token)
     ]
@@ -227,7 +237,7 @@ def revocable_tokens(reader: Reader) -> list[Token]:
 
 def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -> bool:
     try:
-        return reader.stat(path, revision) is not None
+        return reader.run_query(stat_path, path, revision) is not None
     except Pruned:
         return True
 
@@ -286,7 +296,9 @@ class AccessControl:
         """Return the valid share whose link secret has this SHA-256 digest, or None. Raise Unavailable if the share is
         unknown here and no quorum can confirm that it was not just created."""
         return await self._find_or_retry_after_barrier(
-            lambda: self._share_if_valid(self._reader.share(digest=digest)), timeout_s, "this share link"
+            lambda: self._share_if_valid(self._reader.run_query(read_share, digest=digest)),
+            timeout_s,
+            "this share link",
         )
 
     async def caller_with_public_access(
@@ -323,7 +335,7 @@ class AccessControl:
 
     async def _find_public_access(self, read: public_shares.PublicRead) -> Share | None:
         now_ms = self._consensus.clocks.time_ms()
-        if read.lists_root and self._reader.public_shares(read.path, now_ms):
+        if read.lists_root and self._reader.run_query(read_public_shares, read.path, now_ms):
             return await self._list_thread.call(lambda reader: public_shares.find_public_access(reader, read, now_ms))
         return public_shares.find_public_access(self._reader, read, now_ms)
 
@@ -343,7 +355,7 @@ class AccessControl:
         """Return the caller for a client without credentials. Raise Forbidden unless the bucket at this path has a
         policy in effect that allows writes. Also raises Unavailable and DeadlineExceeded."""
         await self._consensus.barrier(timeout_s=timeout_s)
-        for share in self._reader.public_shares(bucket, self._consensus.clocks.time_ms()):
+        for share in self._reader.run_query(read_public_shares, bucket, self._consensus.clocks.time_ms()):
             if share.policy is None or not share.policy.writable:
                 continue
             token = self._reader.run_query(anonymous_writers.load_anonymous_token, anonymous_writers.token_of(share))
@@ -355,7 +367,7 @@ class AccessControl:
 
     def _share_if_valid(self, share: Share | None) -> Share | None:
         now_ms = self._consensus.clocks.time_ms()
-        return share if share is not None and self._reader.is_share_valid(share, now_ms) else None
+        return share if share is not None and self._reader.run_query(is_share_valid, share, now_ms) else None
 
     @property
     def member_ids(self) -> frozenset[str]:
@@ -443,7 +455,7 @@ class AccessControl:
             return
         now_ms = self._consensus.clocks.time_ms()
         if caller.public_read is None:
-            if not reader.is_share_valid(share, now_ms):
+            if not reader.run_query(is_share_valid, share, now_ms):
                 raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
             return
         read = caller.public_read
@@ -503,7 +515,7 @@ class AccessControl:
             is_valid = token is not None and self._reader.run_query(
                 is_token_valid, token.id, self._consensus.clocks.time_ms()
             )
-            return self._reader.s3_secret(name) if is_valid else None
+            return self._reader.run_query(read_s3_secret, name) if is_valid else None
 
 
 def _require_unchanged(token: Token, current: Token | None) -> None:

@@ -13,6 +13,9 @@ from raftfs.common.protocol.bucket_stamp import make_stamp
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Result, Stat
 from raftfs.server.state.lifecycle.table import load_lifecycle
+from raftfs.server.state.reads.access import read_cors_origins
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.standby import is_visible_revision_pinned
 from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
 _BUCKETS_MAX: Final = 10_000
@@ -49,14 +52,14 @@ def describe_directory(reader: Reader, directory: Stat) -> BucketState:
     parts = directory.path, directory.inode, directory.revision, directory.modified_ms
     rules = None if lifecycle is None else (lifecycle.version, lifecycle.set_ms)
     digest = blake3(msgspec.msgpack.encode((parts, rules))).hexdigest(_STAMP_BYTES)
-    default_origins = reader.cors_origins() if is_bucket_path(directory.path) else []
+    default_origins = reader.run_query(read_cors_origins) if is_bucket_path(directory.path) else []
     is_encrypted = is_bucket_path(directory.path) and reader.run_query(is_storage_declared_encrypted)
     stamp = make_stamp(reader.applied_position().format, digest, default_origins, is_encrypted=is_encrypted)
     return BucketState(versioning, stamp, 0 if lifecycle is None else lifecycle.version)
 
 
 def _load(reader: Reader, bucket: str) -> BucketState:
-    directory = reader.stat(bucket)
+    directory = reader.run_query(stat_path, bucket)
     if directory is None or not directory.is_directory:
         return _NO_BUCKET
     return describe_directory(reader, directory)
@@ -99,7 +102,7 @@ class BucketCache:
             with self._reader.transaction():
                 state = _load(self._reader, bucket)
                 # A standby reveals hidden changes with a command that changes no bucket.
-                if not self._reader.is_visible_revision_pinned():
+                if not self._reader.run_query(is_visible_revision_pinned):
                     self._states[bucket] = state
         return state
 

@@ -20,6 +20,7 @@ from raftfs.server.service.context import ConsensusPort
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.keys.deletion import tree_removal
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 
 _ALL_TOKENS: Final = "tokens"
@@ -91,7 +92,7 @@ def may_change_settings(command: c.Command, reader: Reader) -> bool:
     if isinstance(command, c.Transaction):
         return any(may_change_settings(one, reader) for one in command.operations if _paths_with_settings(one))
     if isinstance(command, c.Rename):
-        source = reader.stat(command.source)
+        source = reader.run_query(stat_path, command.source)
         return (source is not None and source.is_directory) or bool(
             reader.run_query(list_history_policies_in, command.source)
         )

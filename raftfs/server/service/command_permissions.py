@@ -24,6 +24,9 @@ from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import Command, Grant, Token
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
+from raftfs.server.state.reads.access import read_share, read_shares_of_token
+from raftfs.server.state.reads.locks import read_file_locks
+from raftfs.server.state.reads.standby import is_standby_read_only, read_standby_marker
 
 _Permission = tuple[Need, str] | tuple[Need, str, str]
 """The arguments of ``Caller.require_role``: a need, a path and, optionally, a label that hides the path in errors."""
@@ -225,7 +228,7 @@ class CommandAuthorizer:
             case commands.SetBucketPolicy() | commands.SetPublic():
                 yield required_actions.to_publish(lists=isinstance(command, commands.SetBucketPolicy)), command.path
             case commands.ShareRevoke():
-                shared = self._reader.share(name=command.name)
+                shared = self._reader.run_query(read_share, name=command.name)
                 path = paths.ROOT if shared is None else shared.path
                 yield required_actions.to_unpublish(path, self._reader), path, "at the shared path"
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
@@ -251,7 +254,7 @@ class CommandAuthorizer:
         yield required_actions.to_lock_file(command.kind), command.path
         yield "lock", command.lease.name
         if not self._caller.has_role("lock", command.path):
-            locks = self._reader.file_locks(command.path, max(self._reader.clock_ms(), self._time_ms()))
+            locks = self._reader.run_query(read_file_locks, command.path, max(self._reader.clock_ms(), self._time_ms()))
             if any(one.is_write and one.token == command.lease.token for one in locks):
                 yield "lock", command.path
 
@@ -272,7 +275,7 @@ class CommandAuthorizer:
                     yield "admin", grant.prefix
                     return
         if found is None and command.shares:
-            for share in self._reader.shares_created_by_token(command.name):
+            for share in self._reader.run_query(read_shares_of_token, command.name):
                 if self._caller.has_role("writer", share.path):
                     yield "writer", share.path
                     return
@@ -310,9 +313,11 @@ class CommandAuthorizer:
 
     def _reject_if_standby(self, path: str, advice: str = "") -> None:
         """Raise Forbidden if the path is read-only because this cluster is a standby for it."""
-        if not self._reader.are_standby_paths_read_only():
+        if not self._reader.run_query(is_standby_read_only):
             return
-        if (stored := self._reader.standby_marker()) and (reason := read_only_reason(stored.marker, path)):
+        if (stored := self._reader.run_query(read_standby_marker)) and (
+            reason := read_only_reason(stored.marker, path)
+        ):
             raise Forbidden(reason + advice, outcome="not_applied")
 
     def _permissions_for_directory(self, needed: Need, path: str) -> Iterator[_Permission]:

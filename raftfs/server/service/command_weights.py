@@ -13,6 +13,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import Weight
 from raftfs.server.state.keys.deletion import is_heavy_deletion, is_light_deletion
+from raftfs.server.state.reads.entries import stat_path
 
 HEAVY: Final = limits.BATCH_WEIGHT_POINTS_MAX
 MODERATE: Final = 1
@@ -32,6 +33,6 @@ def weight_of(command: c.Command, reader: Reader) -> int:
             return 0
         return HEAVY if any(map(is_heavy_deletion, command.keys)) else min(HEAVY, MODERATE * len(command.keys))
     if type(command) is c.Copy:
-        source = reader.stat(command.source)
+        source = reader.run_query(stat_path, command.source)
         return HEAVY if source is not None and source.is_directory else 0
     return _POINTS[command.properties.weight]

@@ -25,6 +25,7 @@ from raftfs.server.service.command_order import operations_of
 from raftfs.server.state import Reader, commands
 from raftfs.server.state.commands import HistoryPolicy
 from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 
 _Outcomes: TypeAlias = frozenset[HistoryPolicy | None]
@@ -206,7 +207,7 @@ class _HistoryCheck:
             return
         if path in self._written_files:
             return
-        found = self._reader.stat(path)
+        found = self._reader.run_query(stat_path, path)
         if found is not None and not found.is_directory:
             return
         for directory in (path, *self._policies.paths_in(path)):

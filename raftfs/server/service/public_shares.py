@@ -13,6 +13,8 @@ from raftfs.models.bucket_policy import matches
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Share, Stat
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
+from raftfs.server.state.reads.access import is_share_valid, read_public_shares
+from raftfs.server.state.reads.entries import stat_path
 
 _NOT_STORED: Final = 0  # no stored share has this id
 
@@ -77,7 +79,11 @@ def stands_for_version(share: Share) -> bool:
 def find_public_access(reader: Reader, read: PublicRead, now_ms: int) -> Share | None:
     """Return the share that allows the most of the read, or one that stands for the public version at its path."""
     with reader.transaction():
-        shares = [one for one in reader.public_shares(read.path, now_ms) if not _is_suspended(reader, one, read)]
+        shares = [
+            one
+            for one in reader.run_query(read_public_shares, read.path, now_ms)
+            if not _is_suspended(reader, one, read)
+        ]
         share = choose_share(shares, read)
         if share is not None and is_unrestricted(share):
             return share
@@ -94,7 +100,7 @@ def is_still_public(reader: Reader, share: Share, read: PublicRead, now_ms: int)
     """Return True if the result of ``find_public_access`` holds in the state of ``reader``. Call this in the read's own
     transaction, so that both see the same version."""
     with reader.transaction():
-        is_valid = not stands_for_version(share) and reader.is_share_valid(share, now_ms)
+        is_valid = not stands_for_version(share) and reader.run_query(is_share_valid, share, now_ms)
         if is_valid and not _is_suspended(reader, share, read):
             return True
         version = _find_public_version(reader, read)
@@ -115,7 +121,7 @@ def _find_public_version(reader: Reader, read: PublicRead) -> Stat | None:
     """Return the current version at the read's path, if its public flag allows the read."""
     if read.scope is Scope.ACL_SHARES:
         return None
-    found = reader.stat(read.path)
+    found = reader.run_query(stat_path, read.path)
     if found is None or not found.is_public:
         return None
     if found.is_directory and (read.listing_prefix is not None or read.scope is Scope.FILE_ACLS):

@@ -20,6 +20,8 @@ from raftfs.server.state import Reader, commands
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.files.quota_list import UnsearchedNames, search_quota_paths
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.housekeeping import has_quotas
 
 
 async def require_quotas_stay(
@@ -27,12 +29,12 @@ async def require_quotas_stay(
 ) -> None:
     """Raise Forbidden if the command takes a quota from its path without permission. The state before a transaction
     suffices for all of its operations, since one of them must be the first to move each directory."""
-    if not reader.has_quotas():
+    if not reader.run_query(has_quotas):
         return
     for path, is_recursive in dict.fromkeys(_vacated_paths(command)):
         if caller.has_role("admin", paths.split(path)[0]):
             continue
-        found = reader.stat(path)
+        found = reader.run_query(stat_path, path)
         if found is None or not found.is_directory:
             continue
         quota = reader.run_query(load_quota, path)

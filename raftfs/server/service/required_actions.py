@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 from raftfs.common import buckets, paths
 from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.server.state import ObjectLock, Reader, commands
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 
 Need: TypeAlias = str | tuple[str, ...]
@@ -131,11 +132,11 @@ def to_publish(*, lists: bool) -> str:
 
 def to_unpublish(path: str, reader: Reader) -> Need:
     """Creating or deleting a bucket also ends the public access that remains for its name."""
-    if buckets.is_bucket_path(path) and reader.stat(path) is None:
+    if buckets.is_bucket_path(path) and reader.run_query(stat_path, path) is None:
         return ("publish", "create-bucket", "delete-bucket")
     return "publish"
 
 
 def is_bucket_missing(path: str, reader: Reader) -> bool:
     """Return True if creating the directory ``path`` with its parents would create a bucket."""
-    return path != paths.ROOT and reader.stat(buckets.bucket_of(path) or path) is None
+    return path != paths.ROOT and reader.run_query(stat_path, buckets.bucket_of(path) or path) is None

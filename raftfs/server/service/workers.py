@@ -9,13 +9,14 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from raftfs import limits
 from raftfs.common.thread_pool import ThreadPool, to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.connection import ReadConnection
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 
 _log = logging.getLogger(__name__)
@@ -90,6 +91,12 @@ class DatabaseReaderThread:
         finally:
             self.pending_calls -= 1
             cancelled.set()
+
+    async def run_query(
+        self, query: Callable[Concatenate[ReadConnection, P], T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        """Call ``Reader.run_query`` in the thread."""
+        return await self.call(lambda reader: reader.run_query(query, *args, **kwargs))
 
     def _call_in_thread(self, function: Callable[[Reader], T]) -> T:
         if self._reader is None:

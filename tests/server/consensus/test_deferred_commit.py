@@ -16,6 +16,7 @@ from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus import Consensus
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Code, CommitFile, Envelope, encode
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state_applier import StateApplier
 from tests.server.consensus.harness.members import MemberGroup, running_members
 from tests.server.state.driver import open_test_machine
@@ -70,7 +71,7 @@ async def test_barrier_waits_for_the_commit(leader: Leader) -> None:
 
 async def test_readers_without_a_barrier_see_acknowledged_writes(leader: Leader, tmp_path: Path) -> None:
     override(leader.node._deferred, _wait_s_max=30)
-    assert leader.reader.stat(await leader.put_deferred("loop")) is not None
+    assert leader.reader.run_query(stat_path, await leader.put_deferred("loop")) is not None
 
     def stat_in_thread(path: str) -> object:
         with closing(Reader(tmp_path / "state.db", before_read=leader.node.wait_for_commit)) as own:
@@ -83,14 +84,14 @@ async def test_hints_and_the_placement_force_no_commit(leader: Leader) -> None:
     path = await leader.put_deferred("f")
     leader.reader.placement()
     with leader.reader.transaction_without_waiting():
-        assert leader.reader.stat(path) is None
+        assert leader.reader.run_query(stat_path, path) is None
 
 
 async def test_stopping_commits(leader: Leader) -> None:
     path = await leader.put_deferred("f")
     await leader.node.stop()
     assert leader.applier.pending_commit is None
-    assert leader.reader.stat(path) is not None
+    assert leader.reader.run_query(stat_path, path) is not None
 
 
 async def loop_survives_hung_commit(leader: Leader, hang_s_max: float) -> bool:
@@ -106,7 +107,7 @@ async def loop_survives_hung_commit(leader: Leader, hang_s_max: float) -> bool:
     path = await leader.put_deferred("f")
     leader.db.set_trace_callback(hang_in_commit)
     try:
-        seen = leader.reader.stat(path)
+        seen = leader.reader.run_query(stat_path, path)
         if timed_out.is_set():
             return False
         assert seen is None  # the last committed state
@@ -119,7 +120,7 @@ async def loop_survives_hung_commit(leader: Leader, hang_s_max: float) -> bool:
     finally:
         released.set()
     await asyncio.gather(barrier, later)
-    assert leader.reader.stat(path) is not None
+    assert leader.reader.run_query(stat_path, path) is not None
     return not timed_out.is_set()
 
 

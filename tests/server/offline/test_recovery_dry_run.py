@@ -29,6 +29,7 @@ from raftfs.server.state.commands import (
     UploadChunk,
     UploadExpire,
 )
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.offline.stopped_nodes import (
     BIG_BYTES,
     MEMBERS,
@@ -164,7 +165,7 @@ def test_file_created_by_unapplied_entries_is_checked_too(tmp_path: Path) -> Non
     found = survey(tmp_path / "n3")
     assert [(lost.path, lost.missing_bytes) for lost in found.lost_files] == [("/late", 77)]
     with closing(Reader(tmp_path / "n3/state.db")) as reader:
-        assert reader.stat("/late") is None, "the node's own state was left alone"
+        assert reader.run_query(stat_path, "/late") is None, "the node's own state was left alone"
 
 
 def test_truncated_chunk_is_always_missing_but_a_flipped_one_only_if_read(tmp_path: Path) -> None:

@@ -16,6 +16,8 @@ from raftfs.server.state.commands import (
     SetPublic,
     SetSettings,
 )
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.listings import list_entries
 from tests.support.three_services import FakeCluster
 
 
@@ -44,7 +46,7 @@ async def test_public_directory_that_replaces_a_public_file_is_not_listed(three:
     for command in (Remove("/f"), MakeDirectory("/f"), SetPublic("/f", True)):
         await service.proposer.propose(command)
     with visitor, pytest.raises(Unauthorized):
-        await service.files.query("/f", ReadOptions(), lambda reader: reader.list("/f"))
+        await service.files.query("/f", ReadOptions(), lambda reader: reader.run_query(list_entries, "/f"))
 
 
 async def test_anonymous_write_in_progress_ends_with_the_setting(three: FakeCluster) -> None:
@@ -58,4 +60,4 @@ async def test_anonymous_write_in_progress_ends_with_the_setting(three: FakeClus
     await service.proposer.propose(SetSettings({"allow_anonymous_writes": 0}))
     with service.access.acting_as(writer), pytest.raises(Unauthorized):
         await service.proposer.write(CommitFile("/b/second", 1, b"x"), WriteOptions())
-    assert service.reader.stat("/b/second") is None
+    assert service.reader.run_query(stat_path, "/b/second") is None

@@ -14,6 +14,10 @@ from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, ReclaimProgress, StateMachine
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import ChunkRef, Code, Command, CommitFile, Envelope, Page, Result, Stat, encode
+from raftfs.server.state.reads.access import read_tokens
+from raftfs.server.state.reads.chunks import chunks_in_sequence_order
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
@@ -110,13 +114,13 @@ class Driver:
         return (
             self.machine.revision,
             self.all_entries("/"),
-            self.reader.chunks_in_sequence_order(0, 1_000),
+            self.reader.run_query(chunks_in_sequence_order, 0, 1_000),
             [self.reader.run_query(load_upload, upload_id) for upload_id in range(1, 50)],
-            self.reader.tokens(),
+            self.reader.run_query(read_tokens),
         )
 
     def stat(self, path: str, revision: int | None = None) -> Stat:
-        found = self.reader.stat(path, revision)
+        found = self.reader.run_query(stat_path, path, revision)
         assert found is not None, path
         return found
 
@@ -128,7 +132,7 @@ class Driver:
 
     def parts(self, path: str, revision: int | None = None) -> tuple[bytes | ChunkRef, ...]:
         """Return a file's inline bytes and chunks in order, clipped to its size."""
-        found = self.reader.open(path, revision)
+        found = self.reader.run_query(open_version, path, revision)
         assert found is not None, path
         if found.data is not None:
             assert len(found.data) == found.stat.size
@@ -144,11 +148,11 @@ class Driver:
         return tuple(parts)
 
     def pages(self, path: str, *, limit: int, **query: object) -> list[Page]:
-        page = self.reader.list(path, limit=limit, **query)  # type: ignore[arg-type]
+        page = self.reader.run_query(list_entries, path, limit=limit, **query)  # type: ignore[arg-type]
         pages = [page]
         query.pop("revision", None)
         while page.next is not None:
-            page = self.reader.list(path, limit=limit, cursor=page.next, **query)  # type: ignore[arg-type]
+            page = self.reader.run_query(list_entries, path, limit=limit, cursor=page.next, **query)  # type: ignore[arg-type]
             pages.append(page)
         return pages
 

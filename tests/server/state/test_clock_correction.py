@@ -29,6 +29,8 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.locking.leases import list_leases
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.locks import read_file_locks
 from tests.server.state.driver import Driver
 
 DAY_MS = 86_400_000
@@ -81,7 +83,7 @@ def test_no_timestamp_stays_in_the_future(driver: Driver) -> None:
     assert driver.stat("/before") == right
     assert (driver.stat("/changed").created_ms, driver.stat("/changed").modified_ms) == (NOW_MS + 2, NOW_MS + 60_000)
     assert driver.stat("/new").created_ms == driver.stat("/new").modified_ms == NOW_MS + 60_000
-    assert max(event.time_ms for event in driver.reader.events(0)) == NOW_MS + 60_000
+    assert max(event.time_ms for event in driver.reader.run_query(list_events, 0)) == NOW_MS + 60_000
     assert driver.put("/after", b"1").stat.modified_ms == NOW_MS + 60_002
 
 
@@ -92,11 +94,11 @@ def test_lease_of_a_dead_holder_expires_after_its_normal_ttl(driver: Driver) -> 
     driver.do(SetFileLock("/f", Claim("/job", lease.token), 1, "write", 0, 10))
     correct_clock(driver)
     assert driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 89_000).code is Code.LEASE_HELD
-    assert len(driver.reader.file_locks("/f", NOW_MS + 89_000)) == 1
+    assert len(driver.reader.run_query(read_file_locks, "/f", NOW_MS + 89_000)) == 1
     taken = driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 90_002).lease
     assert taken is not None
     assert taken.token > lease.token
-    assert not driver.reader.file_locks("/f", NOW_MS + 90_002)
+    assert not driver.reader.run_query(read_file_locks, "/f", NOW_MS + 90_002)
 
 
 def test_clock_step_does_not_expire_leases(driver: Driver) -> None:

@@ -7,6 +7,8 @@ from pathlib import Path
 
 from raftfs.server.state.chunks.uploads import load_upload
 from raftfs.server.state.commands import Remove, SetClock, UploadBegin
+from raftfs.server.state.reads.housekeeping import has_expired_uploads
+from raftfs.server.state.reads.position import read_revision_at_time
 from raftfs.server.state.tables.clock_rewinds import load_clock_rewind
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
@@ -40,8 +42,8 @@ def test_steps_correct_what_one_command_would(tmp_path: Path) -> None:
             rewound = driver.reader.revision()
             driver.now_ms += 5000
             written = driver.put("/later").stat
-            assert driver.reader.revision_at_time(written.modified_ms - 1) == rewound
-            assert driver.reader.revision_at_time(written.modified_ms) == written.revision
+            assert driver.reader.run_query(read_revision_at_time, written.modified_ms - 1) == rewound
+            assert driver.reader.run_query(read_revision_at_time, written.modified_ms) == written.revision
             driver.reopen()
             prune(driver, 0)
             assert driver.stat("/later") == written
@@ -49,6 +51,6 @@ def test_steps_correct_what_one_command_would(tmp_path: Path) -> None:
             query = f"SELECT * FROM {table}"
             assert steps.reader._db.execute(query).fetchall() == once.reader._db.execute(query).fetchall(), table
         assert steps.stat("/b/9/f").modified_ms == NOW_MS + 60_000
-        assert not steps.reader.has_expired_uploads(NOW_MS + DAY_MS)
+        assert not steps.reader.run_query(has_expired_uploads, NOW_MS + DAY_MS)
         uploads = [steps.reader.run_query(load_upload, number) for number in range(1, 99)]
         assert max(one.expires_at_ms for one in uploads if one) <= steps.now_ms + DAY_MS

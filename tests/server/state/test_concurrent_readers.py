@@ -8,6 +8,8 @@ from pathlib import Path
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, encode
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.listings import list_entries
 
 ENTRIES = 300
 
@@ -19,7 +21,7 @@ def read_until_last_entry(path: Path, failures: list[str], seen: list[int]) -> N
         while revision < 2 * ENTRIES:
             with reader.transaction():
                 applied = reader.applied_position()
-                first, second = reader.open("/one"), reader.open("/two")
+                first, second = reader.run_query(open_version, "/one"), reader.run_query(open_version, "/two")
             if applied.revision < revision:
                 failures.append(f"went back from {revision} to {applied.revision}")
             revision = applied.revision
@@ -27,7 +29,7 @@ def read_until_last_entry(path: Path, failures: list[str], seen: list[int]) -> N
             expected = None if applied.index == 0 else b"%d" % applied.index
             if contents != {expected}:
                 failures.append(f"at entry {applied.index}: {contents}")
-            page = reader.list("/", limit=10)
+            page = reader.run_query(list_entries, "/", limit=10)
             if len(page.entries) != (2 if page.revision else 0):
                 failures.append(f"half an entry in {page}")
             seen.append(applied.index)

@@ -26,6 +26,9 @@ from raftfs.server.state.commands import (
     UploadCopy,
     encode,
 )
+from raftfs.server.state.reads.access import read_s3_secret
+from raftfs.server.state.reads.chunks import is_chunk_referenced
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from tests.server.state.driver import Driver, chunk
 
 SECRET = "S" * 40
@@ -54,9 +57,13 @@ def test_file_composed_from_the_chunks_of_another_file_outlives_it(driver: Drive
     driver.do(SetSettings({"history_age_s": 0}))
     driver.do(Remove("/source"))
     driver.now_ms += 10**6
-    while driver.reader.is_prune_due(driver.now_ms):
+    while driver.reader.run_query(needs_pruning, driver.now_ms):
         driver.do(Prune())
-    assert [driver.reader.is_chunk_referenced(chunk(number).digest) for number in (1, 2, 3)] == [False, True, True]
+    assert [driver.reader.run_query(is_chunk_referenced, chunk(number).digest) for number in (1, 2, 3)] == [
+        False,
+        True,
+        True,
+    ]
     assert driver.read("/target") == [chunk(4), chunk(2), chunk(3), chunk(4)]
 
 
@@ -85,10 +92,10 @@ def test_s3_key_is_created_and_revoked_with_its_token(driver: Driver) -> None:
     command = TokenCreate("t", [Grant("reader", "/")], digest=bytes(32), s3_secret=SECRET)
     assert driver.do(command).code is Code.CREATED
     assert driver.do(command).code is Code.OK
-    assert driver.reader.s3_secret("t") == SECRET
+    assert driver.reader.run_query(read_s3_secret, "t") == SECRET
     driver.assert_rejected(TokenCreate("t", [Grant("reader", "/")], digest=bytes(32)), Code.ALREADY_EXISTS)
     driver.do(TokenRevoke("t"))
-    assert driver.reader.s3_secret("t") is None
+    assert driver.reader.run_query(read_s3_secret, "t") is None
     driver.assert_rejected(TokenCreate("u", [], digest=bytes(32), s3_secret="too short"), Code.INVALID)
 
 
@@ -107,4 +114,7 @@ def test_format_2_commands_are_accepted_only_after_the_switch(tmp_path: Path) ->
         assert driver.do(TokenCreate("old", [], digest=b"1" * 32)).code is Code.CREATED
         assert result_code(SwitchFormat(1, 2)) is Code.OK
         assert [result_code(key), result_code(sources)] == [Code.CREATED, Code.CREATED]
-        assert (driver.reader.s3_secret("t"), driver.reader.s3_secret("old")) == (SECRET, None)
+        assert (driver.reader.run_query(read_s3_secret, "t"), driver.reader.run_query(read_s3_secret, "old")) == (
+            SECRET,
+            None,
+        )

@@ -41,6 +41,9 @@ from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules, scan_stored_rules
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
+from raftfs.server.state.reads.history import list_events, list_path_history
+from raftfs.server.state.reads.housekeeping import needs_pruning
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.lifecycle_passes import DAY_S, HOUR_MS, run_pass, set_rule, version_of, wait, write
@@ -51,7 +54,7 @@ def files(driver: Driver) -> list[str]:
 
 
 def versions(driver: Driver, path: str) -> list[int]:
-    return [one.stat.revision for one in driver.reader.history(path, limit=100).entries]
+    return [one.stat.revision for one in driver.reader.run_query(list_path_history, path, limit=100).entries]
 
 
 def nominate(driver: Driver, *paths: str) -> list[SourceFile]:
@@ -93,7 +96,7 @@ def test_command_checks_every_nominated_file_again(driver: Driver) -> None:
     result = driver.do(Expire("/logs", version, nominated + nominate(driver, "/logs/app/young"), before))
     assert len(result.operations) == 1
     assert set(before) - set(files(driver)) == {"/logs/app/due"}
-    (event,) = driver.reader.events(result.revision - 1)
+    (event,) = driver.reader.run_query(list_events, result.revision - 1)
     assert [(one.kind, one.path) for one in event.changes] == [("removed", "/logs/app/due")]
     assert event.changes[0].author == Author("system", "lifecycle")
 
@@ -292,7 +295,7 @@ def test_noncurrent_versions_release_their_contents(driver: Driver) -> None:
         "SELECT count(*) FROM forgotten UNION SELECT count(*) FROM erasure_queue"
     ).fetchall() == [(0,)]
     with pytest.raises(Pruned):
-        driver.reader.list("/logs/d", limit=9, revision=6)
+        driver.reader.run_query(list_entries, "/logs/d", limit=9, revision=6)
     driver.assert_rejected(Undelete("/logs/deleted"), Code.PRUNED)
     driver.do(Undelete("/logs/d"))
     assert driver.list_paths("/logs/d") == ["/logs/d/e"]
@@ -308,7 +311,7 @@ def test_large_deleted_directory_is_released_and_pruned_in_small_steps(driver: D
     run_pass(driver)
     assert stored_contents(driver) == 0
     driver.do(SetSettings({"history_age_s": 0}))
-    while driver.reader.is_prune_due(driver.now_ms):
+    while driver.reader.run_query(needs_pruning, driver.now_ms):
         assert driver.do(Prune()).pruned < 800
     assert driver.reader._db.execute("SELECT count(*) FROM dirent_past").fetchone() == (0,)
 
@@ -363,7 +366,7 @@ def test_delete_marker_outlives_its_versions(driver: Driver, expire_delete_marke
     for seconds, expected in ((5, (1, 1)), (10, (0, not expire_delete_markers)), (40, (0, 0))):
         wait(driver, seconds)
         run_pass(driver)
-        page = driver.reader.history("/logs/a", limit=9)
+        page = driver.reader.run_query(list_path_history, "/logs/a", limit=9)
         assert (len(page.entries), len(page.removals), files(driver)) == (*expected, [])
 
 

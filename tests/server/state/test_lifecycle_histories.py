@@ -10,6 +10,7 @@ import pytest
 from raftfs.server.state import commands as c
 from raftfs.server.state.lifecycle.purges import list_purges
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.reads.history import list_path_history
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.lifecycle_passes import set_rule, version_of, wait, write
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
@@ -23,7 +24,7 @@ def expire_history(driver: Driver) -> list[int]:
 
 
 def markers(driver: Driver) -> list[int]:
-    return [one.revision for one in driver.reader.history("/logs/f", limit=100).removals]
+    return [one.revision for one in driver.reader.run_query(list_path_history, "/logs/f", limit=100).removals]
 
 
 def write_and_remove(driver: Driver) -> int:

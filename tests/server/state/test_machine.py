@@ -41,6 +41,7 @@ from raftfs.server.state.commands import (
     UploadChunk,
     encode,
 )
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state_applier import StateApplier
@@ -249,7 +250,7 @@ def test_handler_that_writes_before_rejecting_raises_runtime_error(driver: Drive
     driver.machine._handlers[Remove] = wrong  # type: ignore[assignment]
     with pytest.raises(RuntimeError, match="rejected command modified"):
         driver.do(Remove("/none"))
-    assert driver.reader.stat("/half") is None
+    assert driver.reader.run_query(stat_path, "/half") is None
 
 
 def test_separate_processes_compute_the_same_state(tmp_path: Path) -> None:
@@ -389,7 +390,7 @@ def test_reader_opens_without_a_writer(driver: Driver) -> None:
     driver.put("/f", b"1")
     driver.close()
     reader = Reader(driver.path)
-    assert reader.stat("/f") is not None
+    assert reader.run_query(stat_path, "/f") is not None
     reader.close()
     driver.reopen()
 
@@ -451,7 +452,7 @@ def test_corruption_after_opening_is_reported_with_the_file_name(driver: Driver)
         file.seek((page - 1) * 4096)
         file.write(b"\xff" * 4096)
     with pytest.raises(CorruptData, match=r"state\.db"):
-        reader.stat("/f")
+        reader.run_query(stat_path, "/f")
     with pytest.raises(CorruptData, match=r"state\.db"):
         machine.apply(2, 1, [encode(Envelope(MakeDirectory("/a"), 1))])
     assert machine.applied_index == 1

@@ -39,6 +39,9 @@ from raftfs.server.state.commands import (
     Undelete,
     encode,
 )
+from raftfs.server.state.reads.access import read_shares, read_shares_of_token
+from raftfs.server.state.reads.history import list_path_history, read_deleted_entries
+from raftfs.server.state.reads.locks import read_file_locks
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, open_test_machine
 
@@ -81,7 +84,7 @@ def share_command(name: str, creator: str, expires_ms: int = HOUR_MS) -> ShareCr
 
 
 def share_names(driver: Driver) -> list[str]:
-    return sorted(one.name for one in driver.reader.shares(driver.now_ms))
+    return sorted(one.name for one in driver.reader.run_query(read_shares, driver.now_ms))
 
 
 @pytest.mark.parametrize("kind", ["read", "write"])
@@ -94,7 +97,7 @@ def test_reader_cannot_release_the_locks_of_another_token(driver: Driver, kind: 
     )
     claim, inode = acquire_lease(driver, "/tmp/mount", owner), driver.stat("/team/f").inode if by_inode else None
     assert driver.do(SetFileLock("/team/f", claim, 7, kind, 0, 9, inode), token=owner).code is Code.OK
-    before = driver.reader.file_locks("/team/f", driver.now_ms)
+    before = driver.reader.run_query(read_file_locks, "/team/f", driver.now_ms)
     attempts: list[Command] = [
         SetFileLock("/team/f", claim, 7, "none", 0, 9, inode),
         SetFileLock("/team/f", claim, 7, "read", 0, 9, inode),
@@ -106,7 +109,7 @@ def test_reader_cannot_release_the_locks_of_another_token(driver: Driver, kind: 
         attempts.append(SetFileLock("/tmp/decoy", claim, 7, "none", 0, 9, inode))
     for command in attempts:
         assert driver.do(command, token=reader).code is Code.FORBIDDEN, command
-    assert driver.reader.file_locks("/team/f", driver.now_ms) == before != []
+    assert driver.reader.run_query(read_file_locks, "/team/f", driver.now_ms) == before != []
     assert driver.do(LeaseRelease(claim.name), token=create_token(driver, "operator", "writer:/")).code is Code.OK
 
 
@@ -221,9 +224,9 @@ def test_a_share_expires_no_later_than_its_token(driver: Driver) -> None:
         share_command("short", "brief", 1000),
     ):
         assert driver.do(command, token=brief).code is Code.CREATED
-    found = {one.name: one.expires_at_ms for one in driver.reader.shares(driver.now_ms)}
+    found = {one.name: one.expires_at_ms for one in driver.reader.run_query(read_shares, driver.now_ms)}
     assert found == {"long": ends_ms, "public": ends_ms, "short": driver.now_ms + 1000}
-    assert driver.reader.shares(ends_ms) == []
+    assert driver.reader.run_query(read_shares, ends_ms) == []
 
 
 def test_revoking_a_token_revokes_only_its_own_shares(driver: Driver) -> None:
@@ -249,17 +252,17 @@ def test_format_switch_assigns_existing_shares_to_their_tokens(old: Driver) -> N
     old.do(share_command("of-later", "ci", 9 * HOUR_MS), token=later)
     old.do(ShareCreate("public", "/team", creator="ci"), token=later)
     old.do(ShareCreate("lasting", "/", creator="lasting"), token=create_token(old, "lasting", "writer:/"))
-    assert len(old.reader.shares(ends_ms)) == 4, "format 4 is frozen"
-    assert [one.name for one in old.reader.shares_created_by_token("ci")] == ["public", "of-later"]
+    assert len(old.reader.run_query(read_shares, ends_ms)) == 4, "format 4 is frozen"
+    assert [one.name for one in old.reader.run_query(read_shares_of_token, "ci")] == ["public", "of-later"]
     assert old.do(TokenRevoke("ci", shares=True)).code is Code.INVALID
     old.do(SwitchFormat(4, 5))
-    assert [one.name for one in old.reader.shares(ends_ms)] == ["lasting", "of-earlier"]
+    assert [one.name for one in old.reader.run_query(read_shares, ends_ms)] == ["lasting", "of-earlier"]
     old.do(TokenRevoke("ci", shares=True))
     assert share_names(old) == ["lasting", "of-earlier"]
 
 
 def _version_revisions(driver: Driver, path: str) -> list[int]:
-    return [one.stat.revision for one in driver.reader.history(path, limit=9).entries]
+    return [one.stat.revision for one in driver.reader.run_query(list_path_history, path, limit=9).entries]
 
 
 def _become_standby(driver: Driver) -> None:
@@ -291,7 +294,9 @@ def test_forgetting_a_file_restored_elsewhere_keeps_the_original_history(driver:
     driver.put("/mine/f", b"new")
     assert driver.do(Forget("/mine/f", _version_revisions(driver, "/mine/f")), token=caller).code is Code.OK
     assert _version_revisions(driver, "/team/f") == [revision]
-    assert [one.stat.path for one in driver.reader.deleted_entries("/team", limit=9).entries] == ["/team/f"]
+    assert [one.stat.path for one in driver.reader.run_query(read_deleted_entries, "/team", limit=9).entries] == [
+        "/team/f"
+    ]
 
 
 def test_errors_name_quotas_and_snapshots_only_within_the_tokens_scope(driver: Driver) -> None:
@@ -315,5 +320,5 @@ def test_deleted_entries_cursor_does_not_leak_names_from_a_former_path(driver: D
     driver.do(Rename("/vault", "/team/moved"))
     driver.put("/team/moved/visible")
     driver.do(Remove("/team/moved/visible"))
-    page = driver.reader.deleted_entries("/team/moved", limit=9)
+    page = driver.reader.run_query(read_deleted_entries, "/team/moved", limit=9)
     assert ([one.stat.path for one in page.entries], page.after) == (["/team/moved/visible"], None)

@@ -10,6 +10,7 @@ import pytest
 from raftfs import limits
 from raftfs.server.state import commands
 from raftfs.server.state.commands import ChunkRef, Command
+from raftfs.server.state.reads.chunks import total_chunk_bytes
 from raftfs.server.state.space_usage import Holder, measure_held_bytes
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.queries.chunked_files import put, upload
@@ -26,7 +27,7 @@ def must(driver: Driver, *steps: Command) -> None:
 def held(driver: Driver) -> dict[Holder, int]:
     found = measure_held_bytes(driver.reader, lambda digest: True)
     assert (found.chunk_stride, found.inline_stride) == (1, 1)
-    assert found.chunks.total() == driver.reader.total_chunk_bytes()
+    assert found.chunks.total() == driver.reader.run_query(total_chunk_bytes)
     return dict(found.chunks + found.inline)
 
 

@@ -29,6 +29,8 @@ from raftfs.server.state.commands import (
     Transaction,
     WithholdVersions,
 )
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import fill_version_ids, find_version_by_id, list_path_history, read_kept_usage
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.tables.version_changes import read_version_changes
 from raftfs.server.state.version_tables.withheld_versions import load_withheld_totals
@@ -66,7 +68,7 @@ def pass_time(driver: Driver, seconds: int) -> None:
 
 
 def listed_sizes(driver: Driver) -> list[int]:
-    return [one.stat.size for one in driver.reader.history("/docs/plan", limit=9).entries]
+    return [one.stat.size for one in driver.reader.run_query(list_path_history, "/docs/plan", limit=9).entries]
 
 
 def count_withheld(driver: Driver) -> int:
@@ -77,13 +79,13 @@ def test_revisions_of_replicated_versions_are_not_their_ids(tmp_path: Path) -> N
     with Driver(tmp_path / "state.db", partial(StateMachine, version=5)) as driver:
         replicator = Replicator(driver)
         revisions = [replicator.write(b"1"), replicator.write(b"22")]
-        assert driver.reader.find_version("/docs/plan", str(revisions[0])) is not None
+        assert driver.reader.run_query(find_version_by_id, "/docs/plan", str(revisions[0])) is not None
         assert driver.do(SwitchFormat(5, 6)).code is Code.OK
         revisions.append(replicator.write(b"333"))
-        assert [driver.reader.find_version("/docs/plan", str(one)) for one in revisions] == [None] * 3
-        versions = driver.reader.history("/docs/plan", limit=9).entries
-        driver.reader.add_version_ids(versions, [])
-        found = [driver.reader.find_version("/docs/plan", one.stat.version_id) for one in versions]
+        assert [driver.reader.run_query(find_version_by_id, "/docs/plan", str(one)) for one in revisions] == [None] * 3
+        versions = driver.reader.run_query(list_path_history, "/docs/plan", limit=9).entries
+        driver.reader.run_query(fill_version_ids, versions, [])
+        found = [driver.reader.run_query(find_version_by_id, "/docs/plan", one.stat.version_id) for one in versions]
         assert [one.stat.size for one in found] == [3, 2, 1]
 
 
@@ -92,13 +94,13 @@ def test_a_standby_that_gets_no_permanent_deletions_limits_the_age_of_kept_versi
     replicator = Replicator(driver)
     replicator.write(b"1")
     replicator.write(b"22")
-    assert driver.reader.kept_usage("/docs") == (1, 1)
+    assert driver.reader.run_query(read_kept_usage, "/docs") == (1, 1)
     pass_time(driver, 60)
-    assert driver.reader.kept_usage("/docs") == (0, 0)
+    assert driver.reader.run_query(read_kept_usage, "/docs") == (0, 0)
     replicator.write(b"333")
     replicator.commit(is_promoted=True)
     pass_time(driver, 60)
-    assert driver.reader.kept_usage("/docs") == (1, 2)
+    assert driver.reader.run_query(read_kept_usage, "/docs") == (1, 2)
 
 
 def test_a_withheld_version_is_hidden_and_can_be_restored_until_it_is_due(driver: Driver) -> None:
@@ -133,7 +135,7 @@ def test_a_shortened_history_policy_only_withholds_the_versions_of_a_standby(dri
     for data in (b"1", b"22", b"333"):
         replicator.write(data)
     pass_time(driver, 3600)
-    assert driver.reader.kept_usage("/docs") == (2, 3)
+    assert driver.reader.run_query(read_kept_usage, "/docs") == (2, 3)
     driver.do(SetHistoryPolicy("/docs", HistoryPolicy(age_s=1)))
     pass_time(driver, 3600)
     assert (listed_sizes(driver), count_withheld(driver)) == ([3], 2)
@@ -160,7 +162,7 @@ def test_client_cannot_tag_a_replicated_version(tmp_path: Path, format: int, cod
     with Driver(tmp_path / "state.db", partial(StateMachine, version=format)) as driver:
         replicator = Replicator(driver)
         replicator.write(b"old")
-        version_id = driver.reader.stat("/docs/plan").version_id
+        version_id = driver.reader.run_query(stat_path, "/docs/plan").version_id
         replicator.write(b"current")
         assert driver.do(TagVersion("/docs/plan", version_id, "a=b")).code is code
         replicator.commit(is_promoted=True)

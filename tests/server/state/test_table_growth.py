@@ -26,6 +26,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.lifecycle.ages import Ages
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.tables.version_changes import read_version_changes
 from tests.server.state.driver import Driver, open_test_machine
 
@@ -51,7 +52,7 @@ def test_the_mark_of_a_truncated_content_lasts_as_long_as_the_content(driver: Dr
     leaked = driver.do(Append("/notes", 6, data=b"secret")).revision
     driver.put("/notes")
     driver.do(Forget("/notes", [leaked]))
-    assert driver.do(TruncateContent(driver.reader.open("/copy").content, 6)).code is Code.OK
+    assert driver.do(TruncateContent(driver.reader.run_query(open_version, "/copy").content, 6)).code is Code.OK
 
     driver.now_ms += HOUR_MS
     driver.do(Prune())

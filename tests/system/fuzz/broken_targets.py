@@ -31,8 +31,10 @@ from raftfs.server.data_directory import Identity
 from raftfs.server.frontend import Forwarder, FrontendApp, NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 from raftfs.server.offline.recovery import Recovery
-from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import decode_envelope
+from raftfs.server.state.reads.connection import ReadConnection
+from raftfs.server.state.reads.listings import list_entries
 from tests.system.fuzz import file_targets, targets
 from tests.system.fuzz import http_targets as over_http
 
@@ -119,9 +121,9 @@ class RaisingStateMachine(StateMachine):
         return super().apply(index, term, commands)
 
 
-def list_ignoring_cursor(reader: Reader, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
+def list_ignoring_cursor(db: ReadConnection, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
     """Return the first page for any cursor, with one entry too many."""
-    return reader.list(path, limit=limit + 1, recursive=True)
+    return list_entries(db, path, limit=limit + 1, recursive=True)
 
 
 def parse_without_error_handling(model: Any, body: bytes, url: str) -> Any:

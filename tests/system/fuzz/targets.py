@@ -46,6 +46,8 @@ from raftfs.server.consensus.transport.peer_port import PeerHello, PeerWelcome
 from raftfs.server.service import Service
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import encode
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
 from tests.support.ports import free_address
@@ -338,7 +340,7 @@ def commands_target(machine: type[StateMachine] = StateMachine) -> Iterator[Chec
             if results[0] is not None:
                 encode(results[0][0])
             assert pair[0].state_hash == pair[1].state_hash
-            reader.list("/", limit=100, recursive=True)
+            reader.run_query(list_entries, "/", limit=100, recursive=True)
 
         yield check
         reader.close()
@@ -347,7 +349,7 @@ def commands_target(machine: type[StateMachine] = StateMachine) -> Iterator[Chec
 
 
 @contextmanager
-def cursors_target(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
+def cursors_target(list_page: Callable[..., Any] = list_entries) -> Iterator[Check]:
     """A listing cursor yields a valid page or is rejected. The first two input bytes select encoding and listing."""
     with in_memory_directory() as folder:
         machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
@@ -363,11 +365,11 @@ def cursors_target(list_page: Callable[..., Any] = Reader.list) -> Iterator[Chec
                     text = data[2:].decode("latin-1")
                 recursive = data[1:2] > b"\x80"
                 try:
-                    page = list_page(reader, "/", limit=3, cursor=text, recursive=recursive)
+                    page = reader.run_query(list_page, "/", limit=3, cursor=text, recursive=recursive)
                 except InvalidRequest:
                     return
                 paths = [entry.path for entry in page.entries]
-                assert all(reader.stat(path) is not None for path in paths)
+                assert all(reader.run_query(stat_path, path) is not None for path in paths)
                 assert len(set(paths)) == len(paths) <= 3
 
             yield check

@@ -17,6 +17,7 @@ from raftfs.client import Client
 from raftfs.errors import Conflict, StorageFull
 from raftfs.server.chunks import is_whole
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.chunks import chunks_by_digest
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import wait_until
@@ -40,7 +41,11 @@ def missing_chunks(cluster: LocalCluster, node: str) -> list[str]:
     """Return the chunks that a stopped node should store but that are missing or corrupt."""
     data_dir = cluster.data_dir(node)
     with closing(Reader(data_dir / "state.db")) as reader:
-        due = [ref for ref in reader.chunks_by_digest(b"", 1000) if reader.placement().owns_slot(node, ref.digest[0])]
+        due = [
+            ref
+            for ref in reader.run_query(chunks_by_digest, b"", 1000)
+            if reader.placement().owns_slot(node, ref.digest[0])
+        ]
     return [ref.digest.hex() for ref in due if not is_whole(data_dir / "chunks", ref.digest, ref.length, read=True)]
 
 

@@ -27,6 +27,10 @@ from raftfs.fault_injection.simulation.workloads.command_generators import GENER
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.reads.history import read_locked_versions
+from raftfs.server.state.reads.housekeeping import needs_pruning
+from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.reads.standby import read_standby_marker
 from raftfs.server.state.rules import RULES
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
@@ -96,7 +100,7 @@ class StateSearch:
             for _ in range(scripts):
                 for command in self._source.next_script():
                     self._apply(command)
-            stored = self.reader.standby_marker()
+            stored = self.reader.run_query(read_standby_marker)
             marker = StandbyMarker("source", [top], self.reader.newest_revision(), version_cursor="0-0")
             step = c.Transaction([], [], StandbyMarkerChange(stored.version if stored else 0, marker))
             assert self._apply(step).code is c.Code.OK
@@ -161,7 +165,7 @@ class StateSearch:
         end_ms = self._true_ms + duration_ms
         while self._true_ms < end_ms:
             self._true_ms = min(end_ms, self._true_ms + _HOUR_MS // 2)
-            if self.reader.is_prune_due(self._now_ms):
+            if self.reader.run_query(needs_pruning, self._now_ms):
                 self._apply(c.Prune())
 
     def _check_that_locks_end(self) -> None:
@@ -169,7 +173,7 @@ class StateSearch:
         self._step_clock(100_000 * DAY_MS)  # past the dates that were requested while the clocks were ahead
         self._apply(replicate(self._source, is_last=True))
         self._apply(c.SetSettings({"history_age_s": 0, "snapshot_every_s": 0}))
-        for one in self.reader.locked_versions("/", limit=limits.PAGE_ENTRIES_MAX)[0]:
+        for one in self.reader.run_query(read_locked_versions, "/", limit=limits.PAGE_ENTRIES_MAX)[0]:
             if one.lock.legal_hold:
                 self._apply(c.SetLegalHold(one.stat.path, one.stat.revision, legal_hold=False))
         self._wait(32 * _HOUR_MS)
@@ -177,14 +181,14 @@ class StateSearch:
         for snapshot in self.reader.run_query(load_snapshots):
             self._apply(c.SnapshotDelete(snapshot.name))
         self._apply(c.SetReadHolds(released=sorted(self.reader.run_query(load_read_holds))))
-        for entry in self.reader.list("/", limit=limits.PAGE_ENTRIES_MAX).entries:
+        for entry in self.reader.run_query(list_entries, "/", limit=limits.PAGE_ENTRIES_MAX).entries:
             self._apply(c.Remove(entry.path, recursive=True))
         for stored in self.reader.run_query(list_history_policies_in, "/"):
             if stored.ended_ms is None:  # the others end with their buckets
                 self._apply(c.SetHistoryPolicy(stored.path, None))
         self._apply(c.UploadExpire())
         self._wait(limits.KEPT_LOCK_RECHECK_MS)  # a kept version that was locked when it was due is examined again
-        while self.reader.is_prune_due(self._now_ms) and self._apply(c.Prune()).pruned:
+        while self.reader.run_query(needs_pruning, self._now_ms) and self._apply(c.Prune()).pruned:
             pass
         self._require_empty("snapshot", "read_hold", "content", "content_appended", "content_share", "chunk")
         self._require_empty("kept_version", "kept_below", "keeping_job", "history_policy", "marker_id")

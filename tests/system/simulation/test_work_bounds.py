@@ -20,6 +20,8 @@ from tests.system.simulation.work_bounds.metered_store import Cost
 
 SERVER = Path(raftfs.server.__file__).parent
 NO_QUERIES = {"transaction", "transaction_without_waiting", "in_transaction", "close", "verifies_pages"}
+PARAMETERS = {"lookup"}
+"""Stands for ``stat_path`` or ``open_version``."""
 SINGLE_PAGES = {"estimate_chunks_after_seq"}
 """These read one page of a fixed size, which is larger than the states of this test."""
 INTERRUPTED = {"run_within_budget"}
@@ -65,6 +67,6 @@ def test_every_query_on_the_event_loop_has_a_probe(small: dict[str, Cost]) -> No
     """If this fails, move the query to a ``DatabaseReaderThread``, or add it to ``query_probes``."""
     files = [*SERVER.glob("service/**/*.py"), *SERVER.glob("api/**/*.py")]
     used = {query: path.name for path in files for query in queries_on_event_loop(path)}
-    assert {"stat", "is_prune_due", "list_due_passes"} <= used.keys()
-    allowed = {*small, *NO_QUERIES, *SINGLE_PAGES, *INTERRUPTED, *BEFORE_SERVING}
+    assert {"stat_path", "needs_pruning", "list_due_passes"} <= used.keys()
+    allowed = {*small, *NO_QUERIES, *PARAMETERS, *SINGLE_PAGES, *INTERRUPTED, *BEFORE_SERVING}
     assert {query: name for query, name in used.items() if query not in allowed} == {}

@@ -12,6 +12,8 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import load_token
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.reads.history import list_key_history
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.authorship import load_authors
 
 _RULE = "authorship"
@@ -106,8 +108,11 @@ def _load_horizon(reader: Reader) -> int:
 
 def _listed_revisions(reader: Reader) -> Iterator[int | None]:
     """Yield the revisions whose authors a listing or a history shows."""
-    yield from (one.revision for one in reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True).entries)
-    history = reader.key_history(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX)
+    yield from (
+        one.revision
+        for one in reader.run_query(list_entries, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True).entries
+    )
+    history = reader.run_query(list_key_history, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX)
     yield from (one.revision for one in history.removals)
     for one in history.entries:
         yield from (one.stat.revision, one.until if one.removed else None)

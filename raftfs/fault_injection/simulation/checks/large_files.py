@@ -20,6 +20,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state.commands import Append, Command, CommitChunk, CommitFile, Copy, PatchFile, Placement, Remove
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.chunks import chunks_by_digest
 
 if TYPE_CHECKING:
     from raftfs.fault_injection.simulation.environment.node import SimNode
@@ -113,7 +114,7 @@ class ChunkDurabilityChecker:
         if (table := newest.service.reader.placement()).slots:
             self._check_replica_counts(newest, table)
             return
-        for ref in newest.service.reader.chunks_by_digest(b"", _CHUNKS_MAX):
+        for ref in newest.service.reader.run_query(chunks_by_digest, b"", _CHUNKS_MAX):
             owners = {name for name, node in self._nodes.items() if node.machine.disk.chunks.is_durable(ref.digest)}
             self._destroyed -= {(ref.digest, name) for name in owners}
             expected, required = replica_owners_and_minimum(newest, membership_changes=self.membership_changes)
@@ -137,7 +138,7 @@ class ChunkDurabilityChecker:
             if not self._nodes[name].machine.disk.chunks.is_durable(digest)
         }
         destroyed = Counter(digest for digest, _ in self._destroyed)
-        referenced = {ref.digest for ref in reader.chunks_by_digest(b"", _CHUNKS_MAX)}
+        referenced = {ref.digest for ref in reader.run_query(chunks_by_digest, b"", _CHUNKS_MAX)}
         for digest, (intact, required) in self.replica_counts.find_under_replicated(
             table, members, destroyed, referenced
         ).items():
@@ -160,7 +161,7 @@ class ChunkDurabilityChecker:
 
 def _assigned_chunk_digests(node: SimNode) -> set[bytes]:
     """Return the digests of the chunks that a node should store according to its newest placement table."""
-    table, chunks = node.service.reader.placement(), node.service.reader.chunks_by_digest(b"", _CHUNKS_MAX)
+    table, chunks = node.service.reader.placement(), node.service.reader.run_query(chunks_by_digest, b"", _CHUNKS_MAX)
     return {ref.digest for ref in chunks if table.owns_slot(node.name, ref.digest[0])}
 
 

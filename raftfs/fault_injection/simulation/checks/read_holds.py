@@ -18,6 +18,8 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 
 _RULE: Final = "read holds"
@@ -85,10 +87,12 @@ class ReadHoldChecker:
 
 def _list_revisions(reader: Reader, address: c.ReadHold) -> dict[str, int]:
     revision = StoreRevision(address.revision)
-    stat = reader.stat(address.path, revision)
+    stat = reader.run_query(stat_path, address.path, revision)
     if stat is None:
         return {}
     entries = [stat]
     if stat.is_directory:
-        entries = reader.list(stat.path, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision).entries
+        entries = reader.run_query(
+            list_entries, stat.path, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision
+        ).entries
     return {one.path: one.revision for one in entries if not one.is_directory}

@@ -27,6 +27,10 @@ from raftfs.server.state.access.tokens import find_token, load_token
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, Retention
 from raftfs.server.state.queries.path_history import PastVersion
+from raftfs.server.state.reads.chunks import is_chunk_referenced
+from raftfs.server.state.reads.entries import open_version, read_object_lock, stat_path
+from raftfs.server.state.reads.history import list_key_history, list_path_history
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.patches import apply_patches, read_content
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 from raftfs.server.state.versioning.importing import leaves_tree_unchanged
@@ -181,7 +185,7 @@ class RetentionChecker:
                 self._follow_insertion(operation, revision)
 
     def _follow_insertion(self, file: c.CommitFile, revision: int) -> None:
-        stat = self.reader.stat(file.path, StoreRevision(revision))
+        stat = self.reader.run_query(stat_path, file.path, StoreRevision(revision))
         if stat is None or stat.revision != revision:  # a policy, or a newer null version, has deleted it already
             if file.lock is not None and self._is_active(file.lock):
                 raise Violation(_RULE, f"{file} is locked, but not readable at revision {revision}")
@@ -298,7 +302,7 @@ class RetentionChecker:
         missing = {key for key, promise in self.promises.items() if self._is_due(promise)}
         after, before = "", None
         while missing:
-            page = self.reader.key_history(paths.ROOT, limit=50, after=after, before=before)
+            page = self.reader.run_query(list_key_history, paths.ROOT, limit=50, after=after, before=before)
             missing -= {(one.stat.path, one.stat.contents_revision) for one in page.entries}
             if page.after is None:
                 break
@@ -310,7 +314,7 @@ class RetentionChecker:
         """Raise ``Violation`` unless a state that has applied the same commands keeps every promise. Return the path,
         the revision and the bytes of each read that was checked."""
         reads = []
-        history = cache(lambda path: reader.history(path, limit=limits.PAGE_ENTRIES_MAX).entries)
+        history = cache(lambda path: reader.run_query(list_path_history, path, limit=limits.PAGE_ENTRIES_MAX).entries)
         with reader.transaction():
             for (path, origin), promise in self.promises.items():
                 if self._is_due(promise):
@@ -341,7 +345,7 @@ class RetentionChecker:
         return self._check_retained(reader, listed[-1], what)
 
     def _check_retained(self, reader: Reader, version: PastVersion, what: str) -> tuple[str, int, bytes]:
-        if reader.object_lock(version.stat) is None:
+        if reader.run_query(read_object_lock, version.stat) is None:
             raise Violation(_RULE, f"{what} has no lock")
         if (version.stat.path, version.stat.contents_revision) not in self._positioned:
             self._check_read(reader, version.stat, version.since, what)
@@ -366,7 +370,7 @@ class RetentionChecker:
     def _check_read(self, reader: Reader, listed: c.Stat, at: int, what: str) -> tuple[str, int, bytes]:
         written = self._versions[listed.revision]
         try:
-            stat, data = reader.stat(listed.path, StoreRevision(at)), self.read(reader, listed.path, at)
+            stat, data = reader.run_query(stat_path, listed.path, StoreRevision(at)), self.read(reader, listed.path, at)
         except RaftfsError as error:
             raise Violation(_RULE, f"{what} cannot be read at revision {at}: {error}") from None
         found = Version(stat or listed, data)
@@ -392,7 +396,7 @@ class RetentionChecker:
         return self._versions[stat.revision].data
 
     def read(self, reader: Reader, path: str, revision: int) -> bytes:
-        if (file := reader.open(path, StoreRevision(revision))) is None:
+        if (file := reader.run_query(open_version, path, StoreRevision(revision))) is None:
             raise Violation(_RULE, f"{path} is listed at revision {revision}, but is not found there")
         return self.read_content(reader, file.content, file.stat.size) if file.data is None else file.data
 
@@ -401,7 +405,7 @@ class RetentionChecker:
         for piece in reader.run_query(read_content, content, 0, size):
             if piece.digest is None:
                 data += piece.data or b""
-            elif reader.is_chunk_referenced(piece.digest):
+            elif reader.run_query(is_chunk_referenced, piece.digest):
                 data += apply_patches(self.load_chunk(piece.digest)[: piece.length], piece.offset, piece.patches)
             else:
                 raise Violation(_RULE, f"content {content} needs a chunk that garbage collection may delete")
@@ -415,7 +419,9 @@ def never_accepted(kind: type, counts: Counter[str]) -> list[str]:
 
 
 def _list_files(reader: Reader, revision: int) -> dict[str, c.Stat]:
-    page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=StoreRevision(revision))
+    page = reader.run_query(
+        list_entries, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=StoreRevision(revision)
+    )
     assert page.next is None, "the generators use few names"
     return {one.path: one for one in page.entries if not one.is_directory}
 

@@ -16,6 +16,8 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
+from raftfs.server.state.reads.listings import list_entries
+from raftfs.server.state.reads.standby import is_standby_read_only, read_standby_marker
 from raftfs.server.state.version_tables.kept_versions import select_kept_rows, supports_kept_versions
 
 _RETENTION_COMMANDS = (c.Prune, c.SetHistoryPolicy, c.ImportHistoryPolicy)
@@ -39,8 +41,8 @@ class StandbyChecker:
     def observe(self, reader: Reader, command: c.Command) -> None:
         is_replicator_step = isinstance(command, c.Transaction) and command.marker is not None
         if is_replicator_step:
-            stored = reader.standby_marker()
-            self._tops = stored.marker.paths if stored and reader.are_standby_paths_read_only() else []
+            stored = reader.run_query(read_standby_marker)
+            self._tops = stored.marker.paths if stored and reader.run_query(is_standby_read_only) else []
         if not self._tops:
             return
         before = self._before
@@ -64,7 +66,7 @@ def _read_replicated_paths(reader: Reader, tops: list[str]) -> _ReplicatedPaths:
         return any(paths.is_inside(path, top) for top in tops)
 
     newest = StoreRevision(reader.newest_revision())  # includes a change that the standby still hides
-    page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=newest)
+    page = reader.run_query(list_entries, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=newest)
     assert page.next is None, "random commands use few paths"
     # Without the times, which ``SetClock`` corrects on every cluster.
     entries = {one.path: replace(one, created_ms=0, modified_ms=0) for one in page.entries if is_replicated(one.path)}

@@ -27,6 +27,9 @@ from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.queries.version_export import ExportedVersion, VersionExportRequest
 from raftfs.server.state.queries.version_lookup import with_version_id
+from raftfs.server.state.reads.exports import export_histories
+from raftfs.server.state.reads.history import find_version_by_id, list_path_history
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 from raftfs.server.state.version_tables.kept_versions import has_keeping_jobs
 from raftfs.server.state.versioning.importing import leaves_tree_unchanged
@@ -67,7 +70,7 @@ class VersionChecker:
 
     def _follow_bucket_names(self, command: c.Command) -> None:
         before = self._bucket_inodes
-        entries = self._reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
+        entries = self._reader.run_query(list_entries, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
         self._bucket_inodes = {one.path: one.inode for one in entries}
         taken = {path for path, inode in self._bucket_inodes.items() if before.get(path) != inode}
         taken.update(one.target for one in _operations_of(command) if isinstance(one, c.Rename))
@@ -91,7 +94,7 @@ class VersionChecker:
 
     def _follow_settings(self, command: c.Command) -> None:
         before = self._settings
-        entries = self._reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
+        entries = self._reader.run_query(list_entries, paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
         self._settings = {one.path: buckets.reserved_part(one.metadata) for one in entries if one.is_directory}
         is_replicated = isinstance(command, c.Transaction) and command.marker is not None
         if is_replicated or not self._is_active:
@@ -160,7 +163,7 @@ class VersionChecker:
                 raise Violation("version export", f"{stat} is under an unlimited policy, but not exported")
 
     def _check_kept(self, reader: Reader, stat: c.Stat) -> None:
-        history = reader.history(stat.path, limit=limits.PAGE_ENTRIES_MAX).entries
+        history = reader.run_query(list_path_history, stat.path, limit=limits.PAGE_ENTRIES_MAX).entries
         listed = next((one for one in history if one.stat.contents_revision == stat.contents_revision), None)
         if listed is None:
             raise Violation("kept versions", f"{stat} is under an unlimited policy, but not in the history")
@@ -168,12 +171,15 @@ class VersionChecker:
         self._files.counts["kept version read"] += listed.is_kept
         if (stat.path, stat.contents_revision) in self._inherited:
             return
-        if self._shown_id(stat) == stat.version_id != "" and reader.find_version(stat.path, stat.version_id) is None:
+        if (
+            self._shown_id(stat) == stat.version_id != ""
+            and reader.run_query(find_version_by_id, stat.path, stat.version_id) is None
+        ):
             raise Violation("version IDs", f"{stat} is kept, but is not found by its ID")
 
     def _check_id(self, reader: Reader, path: str, version_id: str, data: bytes) -> None:
         try:
-            found = reader.find_version(path, version_id)
+            found = reader.run_query(find_version_by_id, path, version_id)
         except MalformedSetting:
             return
         if isinstance(found, PastVersion):
@@ -191,7 +197,7 @@ class VersionChecker:
 def _export_in_small_pages(reader: Reader) -> Iterator[tuple[str, ExportedVersion]]:
     request = VersionExportRequest(paths.ROOT, all_files=True, limit=7)
     while True:
-        page = reader.export_versions(request)
+        page = reader.run_query(export_histories, request)
         for one in page.versions:
             named = one.marker if one.file is None else one.file.stat
             assert named is not None

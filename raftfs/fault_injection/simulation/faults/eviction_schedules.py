@@ -29,6 +29,7 @@ from raftfs.server.service.service import Service
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef, CommitFile, Placement, Remove, SetSettings, UploadBegin, UploadChunk
+from raftfs.server.state.reads.chunks import is_chunk_referenced
 
 _FILE_PATH: Final = "/scripted"
 _CHUNK_DATA: Final = block_content("66000.scripted")
@@ -232,7 +233,7 @@ class EvictionScenarios:
         await self._leader().call(_remove_file)
         readers = [node.service.reader for node in self._nodes.values()]
         await self._wait_until(
-            "nothing refers to it", lambda: not any(one.is_chunk_referenced(_DIGEST) for one in readers)
+            "nothing refers to it", lambda: not any(one.run_query(is_chunk_referenced, _DIGEST) for one in readers)
         )
 
     def _pause_eviction(self, *nodes: SimNode, always: bool = False) -> None:

@@ -32,6 +32,10 @@ from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.locking.leases import list_leases
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, Retention, RetentionMode
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.access import read_bindings
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.reads.standby import read_standby_marker
 from raftfs.server.state.standby_markers import (
     DirectoryTimestamps,
     EntryTimestamps,
@@ -137,7 +141,7 @@ class CommandSource:
 
     def history(self, path: str) -> list[int]:
         """Return the revisions of a path's versions and deletions, newest first."""
-        page = self.reader.history(path, limit=30)
+        page = self.reader.run_query(list_path_history, path, limit=30)
         found = [*(one.stat.revision for one in page.entries), *(one.revision for one in page.removals)]
         return sorted(found, reverse=True) or [1]
 
@@ -146,7 +150,7 @@ class CommandSource:
 
     def version_id(self, path: str) -> str:
         """Return the ID of one of a path's versions and delete markers, or its decimal alias."""
-        page = self.reader.history(path, limit=30)
+        page = self.reader.run_query(list_path_history, path, limit=30)
         ids = [one.stat.version_id or str(one.stat.revision) for one in page.entries]
         ids += [one.version_id or str(one.revision) for one in page.removals]
         if ids and self.often():
@@ -202,7 +206,7 @@ class CommandSource:
 
     def position(self, path: str) -> int:
         """Return a position at or next to one that the path's history has."""
-        page = self.reader.history(path, limit=30)
+        page = self.reader.run_query(list_path_history, path, limit=30)
         taken = [*(one.since for one in page.entries), *(one.position or one.revision for one in page.removals)]
         return max(1, self.pick(*taken or [self.reader.revision()]) - self.pick(-1, 0, 1, 1, 2, 5))
 
@@ -323,7 +327,7 @@ def _configure_bucket(s: CommandSource) -> c.ConfigureBucket:
         expendable_history=True,
     )
     names = s.pick(["versioning"], ["versioning"], ["tags"], [*buckets.SETTING_KEYS])
-    directory = s.reader.stat(path)
+    directory = s.reader.run_query(stat_path, path)
     return c.ConfigureBucket(path, names, values, s.rarely(directory.revision if directory else None))
 
 
@@ -387,7 +391,7 @@ def _amend_version(s: CommandSource) -> c.AmendVersion:
     path = s.file_with_versions()
     revision = s.pick(*s.history(path))
     attributes = c.VersionAttributes(f"text/{s.name()}", {s.pick("key", "s3:tags"): s.name()}, not s.often())
-    for one in s.reader.history(path, limit=30).entries:
+    for one in s.reader.run_query(list_path_history, path, limit=30).entries:
         if one.stat.revision == revision and s.often():  # a change that a lock allows
             metadata = one.stat.metadata | {"s3:tags": s.name()}
             attributes = replace(attributes, content_type=one.stat.content_type or "a/b", metadata=metadata)
@@ -439,7 +443,7 @@ def _supplied_ids(s: CommandSource, count: int) -> list[str]:
 
 def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
     """Return a replicator's transaction. The last one promotes the standby."""
-    stored, operations = s.reader.standby_marker(), [] if is_last else _transaction(s).operations
+    stored, operations = s.reader.run_query(read_standby_marker), [] if is_last else _transaction(s).operations
     marker = StandbyMarker("source", [s.directory()], s.reader.revision() + s.pick(0, 3), is_promoted=is_last)
     if s.reader.applied_position().format >= Since.KEPT_VERSIONS:
         marker = replace(marker, paths=[s.pick("/", *marker.paths)], version_cursor=s.pick(None, "0-0"))
@@ -464,7 +468,7 @@ def _transactions(s: CommandSource) -> Script:
 
 def _withhold_versions(s: CommandSource) -> Script:
     yield replicate(s, is_last=False)
-    stored = s.reader.standby_marker()
+    stored = s.reader.run_query(read_standby_marker)
     path = s.file_with_versions()
     yield c.WithholdVersions(stored.version if stored else 0, {path: s.history(path)[: s.pick(2, 3, 30)]})
     yield replicate(s, is_last=True)
@@ -497,7 +501,7 @@ def _delete_keys(s: CommandSource) -> c.DeleteKeys:
 
 def _put_directory_key(s: CommandSource) -> c.PutDirectoryKey:
     command = c.PutDirectoryKey(s.directory(), {"key": s.name()}, public=s.pick(False, True))
-    present = s.reader.stat(command.path)
+    present = s.reader.run_query(stat_path, command.path)
     if present is None:
         return replace(command, if_absent=s.often())
     return s.pick(command, replace(command, if_match=present.revision, condition=c.ObjectCondition(etags=["*"])))
@@ -638,13 +642,15 @@ def _set_binding(s: CommandSource) -> c.SetBinding:
 
 def _sign_in(s: CommandSource) -> Generator[c.Command, None, bytes]:
     """Sign in, and return the digest of the session's token."""
-    if not s.reader.bindings():
+    if not s.reader.run_query(read_bindings):
         yield _set_binding(s)
-    numbers, digest = [one.number for one in s.reader.bindings() if s.often()], s.rng.randbytes(32)
+    numbers, digest = [one.number for one in s.reader.run_query(read_bindings) if s.often()], s.rng.randbytes(32)
     person, lifetime_ms = c.Person("provider", s.name(), s.name()), s.pick(None, s.duration_ms())
     command = c.SignIn(person, numbers, digest, s.pick(None, "s" * 40), lifetime_ms, is_workload=not s.often())
     if s.is_new_option_set():
-        command = replace(command, undecided=[one.number for one in s.reader.bindings() if one.number not in numbers])
+        command = replace(
+            command, undecided=[one.number for one in s.reader.run_query(read_bindings) if one.number not in numbers]
+        )
     yield command
     return digest
 
@@ -730,7 +736,7 @@ def _import_token(s: CommandSource) -> Script:
     person = s.pick(None, c.Person("provider", s.name(), s.name()))
     bindings = None
     if person is not None and s.often():
-        bindings = [one.name for one in s.reader.bindings()]
+        bindings = [one.name for one in s.reader.run_query(read_bindings)]
     command = c.ImportToken(token, 1, _expiry_ms(s), s.pick(0, 2**42), person, bindings, None, _owner(s), _lineage(s))
     yield command
     if bindings is None:
@@ -760,7 +766,7 @@ def _import_share(s: CommandSource) -> c.ImportShare:
 def _import_history_policy(s: CommandSource) -> c.ImportHistoryPolicy:
     """Only the policy of a deleted bucket has ended."""
     command = _set_history_policy(s)
-    may_have_ended = buckets.is_bucket_path(command.path) and s.reader.stat(command.path) is None
+    may_have_ended = buckets.is_bucket_path(command.path) and s.reader.run_query(stat_path, command.path) is None
     ended_ms = s.pick(None, s.reader.clock_ms()) if may_have_ended else None
     return c.ImportHistoryPolicy(command.path, command.policy or c.HistoryPolicy(), ended_ms)
 
@@ -855,7 +861,9 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetUser: _set_user,
     c.UpdateServiceAccount: _update_service_account,
     c.SetBinding: _set_binding,
-    c.DeleteBinding: lambda s: c.DeleteBinding(s.pick(s.name(), *(one.name for one in s.reader.bindings()))),
+    c.DeleteBinding: lambda s: c.DeleteBinding(
+        s.pick(s.name(), *(one.name for one in s.reader.run_query(read_bindings)))
+    ),
     c.SignIn: _sign_in,
     c.CreatePersonalKey: _create_personal_key,
     c.RevokePerson: _revoke_person,

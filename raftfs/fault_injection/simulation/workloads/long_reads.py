@@ -19,6 +19,7 @@ from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import commands as c
+from raftfs.server.state.reads.listings import list_entries
 
 WINDOW_RULE: Final = "a version outlasts the read window"
 HOLD_RULE: Final = "a held version stays readable"
@@ -164,7 +165,9 @@ async def _list_blocks(
     revision = revision or StoreRevision(info.revision)
     entries = [stat]
     if stat.is_directory:
-        entries = service.reader.list(path, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision).entries
+        entries = service.reader.run_query(
+            list_entries, path, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision
+        ).entries
     return revision, {one.path: one.metadata[_BLOCK_KEY] for one in entries if not one.is_directory}
 
 

@@ -19,6 +19,7 @@ from raftfs.models.iam_policy import CANNED_POLICIES, translate_policy
 from raftfs.server.state import Reader
 from raftfs.server.state.access.access_policies import find_access_policy
 from raftfs.server.state.commands import AccessPolicy, Grant
+from raftfs.server.state.reads.access import read_tokens
 
 
 def access_policy(name: str, document: str) -> AccessPolicy:
@@ -66,7 +67,7 @@ def check_users_of(changed: AccessPolicy, reader: Reader) -> None:
     with reader.transaction():
         if resolve_access_policy(reader, changed.name) is None:
             return
-        for user in reader.tokens():
+        for user in reader.run_query(read_tokens):
             if user.policies is not None and changed.name in user.policies:
                 _check_combination(user.name, list(map(find, user.policies)))
 

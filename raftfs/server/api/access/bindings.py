@@ -26,6 +26,7 @@ from raftfs.server.service.authorization import require_role
 from raftfs.server.service.sign_in.conditions import binding_command, condition_model
 from raftfs.server.state import commands
 from raftfs.server.state.commands import Code, Grant
+from raftfs.server.state.reads.access import read_bindings
 
 
 class BindingRoutes(RouteGroup):
@@ -34,7 +35,9 @@ class BindingRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"bindings": [binding_json(self.service, one) for one in self.service.reader.bindings()]})
+        return json_response(
+            {"bindings": [binding_json(self.service, one) for one in self.service.reader.run_query(read_bindings)]}
+        )
 
     @json_write_endpoint(
         "PUT /v1/bindings/{name}",
@@ -56,11 +59,18 @@ class BindingRoutes(RouteGroup):
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
         command = binding_command(request.path, body.provider, conditions, grants)
         result = await self.service.proposer.write(command, write)
-        stored = next((one for one in self.service.reader.bindings(body.provider) if one.name == command.name), command)
+        stored = next(
+            (one for one in self.service.reader.run_query(read_bindings, body.provider) if one.name == command.name),
+            command,
+        )
         return json_response(binding_json(self.service, stored), status=201 if result.code is Code.CREATED else 200)
 
     def _claims_in_use(self, provider: str) -> AbstractSet[str]:
-        return {one.claim for binding in self.service.reader.bindings(provider) for one in binding.all_conditions}
+        return {
+            one.claim
+            for binding in self.service.reader.run_query(read_bindings, provider)
+            for one in binding.all_conditions
+        }
 
     @json_write_endpoint(
         "DELETE /v1/bindings/{name}",

@@ -21,6 +21,7 @@ from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import Reader
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import CreatePersonalKey, Grant, Person, RevokePerson, TokenRevoke
+from raftfs.server.state.reads.access import read_personal_tokens
 
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,49}")
 _REVOKE_QUERY: Final = (
@@ -119,8 +120,10 @@ class PeopleRoutes(RouteGroup):
 
         def respond(reader: Reader) -> Response:
             with reader.transaction():
-                tokens = reader.personal_tokens(person, now_ms, is_session=False)
-                tokens += reader.personal_tokens(person, now_ms, is_session=True) if with_sessions else []
+                tokens = reader.run_query(read_personal_tokens, person, now_ms, is_session=False)
+                tokens += (
+                    reader.run_query(read_personal_tokens, person, now_ms, is_session=True) if with_sessions else []
+                )
                 return json_response({"tokens": [token_json(reader, token, uses) for token in tokens]})
 
         return await self.service.list_thread.call(respond)

@@ -34,6 +34,7 @@ from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state.commands import Grant, Share
+from raftfs.server.state.reads.listings import list_key_page
 
 _COOKIE_NAME: Final = "raftfs_link"
 _SAFE_URL_PREFIX: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
@@ -182,8 +183,8 @@ class ShareLinkRoutes(RouteGroup):
             page, _ = await files.query(
                 path,
                 read,
-                lambda reader: reader.list_keys(
-                    path, limit=PAGE_ENTRIES_DEFAULT, recursive=False, after=after
+                lambda reader: reader.run_query(
+                    list_key_page, path, limit=PAGE_ENTRIES_DEFAULT, recursive=False, after=after
                 ).with_stats(),
             )
             return _html_response(share_pages.render_directory(_page_location(visit), page))

@@ -22,6 +22,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import require_role, revocable_shares
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state.commands import Code, Share, ShareCreate, ShareRevoke
+from raftfs.server.state.reads.access import read_share
 
 
 class ShareRoutes(RouteGroup):
@@ -80,7 +81,7 @@ class ShareRoutes(RouteGroup):
             lists=body.listing is not False,
         )
         result = await self.service.proposer.write(command, write)
-        found = self.service.reader.share(name=name)
+        found = self.service.reader.run_query(read_share, name=name)
         if found is None:
             raise NotFound(f"the share of {path} was revoked while the request was in progress", outcome="applied")
         return json_response(_share_json(found), status=201 if result.code is Code.CREATED else 200)

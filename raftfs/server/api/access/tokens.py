@@ -29,6 +29,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.access.ancestors import person_ancestor_id, without_importers
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Ancestor, Code, CreateDependentKey, Grant, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.reads.access import read_s3_secret
 
 _REVOKE_SHARES: Final = Parameter(
     "shares",
@@ -175,7 +176,7 @@ class TokenRoutes(RouteGroup):
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         if request.query.get("disabled"):
-            secret = redact(self.service.reader.s3_secret(request.path))
+            secret = redact(self.service.reader.run_query(read_s3_secret, request.path))
         else:
             secret = redact(self.service.access.s3_secret(request.path))
         if secret is None:
@@ -217,7 +218,7 @@ def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] 
         "created_ms": token.created_ms,
         "expires_ms": token.expires_at_ms,
         "requests_per_s": token.requests_per_s,
-        "s3": reader.s3_secret(token.name) is not None,
+        "s3": reader.run_query(read_s3_secret, token.name) is not None,
         "last_used_ms": last_use_ms(reader, token.id, unrecorded_uses or {}),
     }
     if token.creator is not None:

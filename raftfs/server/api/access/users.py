@@ -36,6 +36,7 @@ from raftfs.server.state.commands import (
     TokenRevoke,
     UpdateServiceAccount,
 )
+from raftfs.server.state.reads.access import read_service_accounts, read_tokens
 
 _PARENT: Final = Parameter("parent", "List only the service accounts of the user or token with this name.")
 _OWN_ONLY: Final = "Without `admin:/`, only the caller's own service accounts are found."
@@ -49,7 +50,9 @@ class UserRoutes(RouteGroup):
         await self.service.access.require_valid_caller(request.remaining_s())
 
         def respond(reader: Reader) -> Response:
-            return json_response({"users": [_user_json(one) for one in reader.tokens() if one.policies is not None]})
+            return json_response(
+                {"users": [_user_json(one) for one in reader.run_query(read_tokens) if one.policies is not None]}
+            )
 
         return await self.service.list_thread.call(respond)
 
@@ -163,7 +166,7 @@ class ServiceAccountRoutes(RouteGroup):
         now_ms = self.service.access.lease_time_ms()
 
         def respond(reader: Reader) -> Response:
-            accounts = [one for one in reader.service_accounts(parent) if _is_visible(one, now_ms)]
+            accounts = [one for one in reader.run_query(read_service_accounts, parent) if _is_visible(one, now_ms)]
             return json_response({"service_accounts": [_account_json(one) for one in accounts]})
 
         return await self.service.list_thread.call(respond)

@@ -23,6 +23,9 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ImportSnapshot, SkipCounters, Stat
+from raftfs.server.state.reads.access import read_cors_origins
+from raftfs.server.state.reads.housekeeping import read_cluster_settings
+from raftfs.server.state.reads.position import read_cluster_identity
 from raftfs.server.state.recovery import exports
 from raftfs.server.state.tables.counters import load_highest_fencing_token
 
@@ -84,7 +87,7 @@ class ConfigurationRoutes(RouteGroup):
     def _is_unchanged(self, stamp: str, reader: Reader) -> bool:
         """A stamp is a position in the log, so it means the same on every node."""
         identity, _, position = stamp.partition("-")
-        if identity != reader.cluster_identity():
+        if identity != reader.run_query(read_cluster_identity):
             return False
         try:
             term, index = map(int, position.split("-"))
@@ -140,7 +143,7 @@ def _parse_sections(text: str) -> list[str]:
 
 def _stamp(reader: Reader) -> str:
     position = reader.applied_position()
-    return f"{reader.cluster_identity()}-{position.term}-{position.index}"
+    return f"{reader.run_query(read_cluster_identity)}-{position.term}-{position.index}"
 
 
 def read_configuration_page(
@@ -166,10 +169,10 @@ def _add_unpaged_parts(page: models.ConfigurationPage, sections: Collection[str]
     fencing_token = reader.run_query(load_highest_fencing_token)
     page.configuration["counters"] = {"revision": reader.newest_revision(), "fencing_token": fencing_token}
     if "settings" in sections:
-        settings = reader.settings()
+        settings = reader.run_query(read_cluster_settings)
         page.configuration["settings"] = {name: settings[name] for name in settings if name not in SITE_SETTINGS}
     if "cors_origins" in sections:
-        page.configuration["cors_origins"] = reader.cors_origins()
+        page.configuration["cors_origins"] = reader.run_query(read_cors_origins)
     counts = reader.run_query(exports.count_access_records, now_ms)
     page.withheld = {section: count for section, count in counts.items() if section not in sections}
 

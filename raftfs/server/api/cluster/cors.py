@@ -8,6 +8,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import SetCorsOrigins
+from raftfs.server.state.reads.access import read_cors_origins
 
 
 class CorsRoutes(RouteGroup):
@@ -18,7 +19,7 @@ class CorsRoutes(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"origins": self.service.reader.cors_origins()})
+        return json_response({"origins": self.service.reader.run_query(read_cors_origins)})
 
     @json_write_endpoint(
         "PUT /v1/cluster/cors",

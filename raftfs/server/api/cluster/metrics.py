@@ -14,6 +14,8 @@ from raftfs import models
 from raftfs.common.disk import fsync
 from raftfs.server.service.service import Service
 from raftfs.server.state.lifecycle.table import longest_overdue_ms
+from raftfs.server.state.reads.housekeeping import read_cluster_settings
+from raftfs.server.state.reads.standby import is_standby_read_only, read_lag_reports
 
 
 class NodeMetrics(Collector):
@@ -32,7 +34,7 @@ class NodeMetrics(Collector):
             yield from _witness_metrics(self.status.witness, self._service.cluster.node_id)
             yield from _replication_lag_metrics(self._service, shows_standbys=self.shows_standbys)
             settings = GaugeMetricFamily("raftfs_setting", "Value of the cluster setting", labels=["name"])
-            for name, value in self._service.reader.settings().items():
+            for name, value in self._service.reader.run_query(read_cluster_settings).items():
                 settings.add_metric([name], value)
             yield settings
             yield _lifecycle_metric(self._service)
@@ -201,8 +203,11 @@ def _witness_metrics(witness: models.WitnessReport | None, node_id: str) -> Iter
 def _replication_lag_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
     """Yield metrics for the lag of asynchronous replication, with one series per pair of source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
-    yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.are_standby_paths_read_only())
-    reports, now_ms = service.reader.lag_reports() if shows_standbys else [], service.access.lease_time_ms()
+    yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.run_query(is_standby_read_only))
+    reports, now_ms = (
+        service.reader.run_query(read_lag_reports) if shows_standbys else [],
+        service.access.lease_time_ms(),
+    )
     for name, text, values in (
         (
             "lag_seconds",

@@ -23,6 +23,15 @@ from raftfs.server.state import Reader
 from raftfs.server.state.commands import ReleaseWithheld, ReportReplicationLag, WithholdVersions
 from raftfs.server.state.files.standby import load_replication_progress
 from raftfs.server.state.queries.withheld_listing import list_withheld
+from raftfs.server.state.reads.position import read_cluster_identity
+from raftfs.server.state.reads.standby import (
+    is_standby_read_only,
+    is_visible_revision_pinned,
+    read_failed_paths,
+    read_lag_reports,
+    read_replicated_objects,
+    read_standby_marker,
+)
 from raftfs.server.state.standby_markers import (
     DirectoryTimestamps,
     EntryTimestamps,
@@ -59,7 +68,7 @@ class StandbyRoutes(RouteGroup):
         await self.service.access.require_valid_caller(request.remaining_s())
         reader, now_ms = self.service.reader, self.service.access.lease_time_ms()
         with reader.transaction():
-            stored = _filter_readable_paths(reader.standby_marker())
+            stored = _filter_readable_paths(reader.run_query(read_standby_marker))
             lags = [
                 {
                     "source": one.source,
@@ -73,20 +82,20 @@ class StandbyRoutes(RouteGroup):
                         "failed_files": one.lag.failed_files,
                     },
                 }
-                for one in (reader.lag_reports() if has_role("reader", ROOT) else ())
+                for one in (reader.run_query(read_lag_reports) if has_role("reader", ROOT) else ())
             ]
-            copied = reader.replicated_objects() if has_role("admin", ROOT) else ReplicatedObjects()
-            failures = reader.failed_replication_paths()
+            copied = reader.run_query(read_replicated_objects) if has_role("admin", ROOT) else ReplicatedObjects()
+            failures = reader.run_query(read_failed_paths)
             return json_response(
                 {
                     "cluster_id": self.service.cluster.cluster_id,
-                    "identity": reader.cluster_identity(),
+                    "identity": reader.run_query(read_cluster_identity),
                     "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
                     "version": 0 if stored is None else stored.version,
                     "shown": reader.revision() if stored is None else stored.local_revision,
                     "newest": reader.newest_revision(),
-                    "is_hidden": reader.is_visible_revision_pinned(),
-                    "is_read_only": stored is not None and reader.are_standby_paths_read_only(),
+                    "is_hidden": reader.run_query(is_visible_revision_pinned),
+                    "is_read_only": stored is not None and reader.run_query(is_standby_read_only),
                     "copied": msgspec.structs.asdict(copied),
                     "lags": lags,
                     "failures": failures

@@ -35,6 +35,8 @@ from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Page, ReadHold, Stat
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.namespace import PRUNED_REVISION
 
 _ZIP_MEDIA_TYPE: Final = "application/zip"
@@ -125,7 +127,7 @@ def _count_files(selected: Sequence[str], revision: StoreRevision | None, reader
     """Return the number of files at or below the selected paths. Raises NotFound if a path does not exist."""
     number = 0
     for path in selected:
-        stat = reader.stat(path, revision)
+        stat = reader.run_query(stat_path, path, revision)
         if stat is None:
             raise errors.NotFound(f"{path} does not exist")
         quota = reader.run_query(load_quota, path) if stat.is_directory else None
@@ -224,8 +226,14 @@ async def _walk_paths(
 def _list_recursive_page(
     path: str, revision: StoreRevision | None, cursor: str | None, placeholders: bool, reader: Reader
 ) -> Page:
-    return reader.list(
-        path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision, placeholders=placeholders
+    return reader.run_query(
+        list_entries,
+        path,
+        limit=PAGE_ENTRIES_DEFAULT,
+        cursor=cursor,
+        recursive=True,
+        revision=revision,
+        placeholders=placeholders,
     )
 
 

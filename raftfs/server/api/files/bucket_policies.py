@@ -18,6 +18,8 @@ from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import BucketPolicy, SetBucketPolicy
+from raftfs.server.state.reads.access import read_bucket_policy_shares
+from raftfs.server.state.reads.entries import stat_path
 
 
 class BucketPolicyRoutes(RouteGroup):
@@ -84,11 +86,11 @@ def bucket_path(request: Request) -> str:
 
 def render_bucket_policy(path: str, now_ms: int, reader: Reader) -> str | None:
     document, keys = None, []
-    for share in reader.bucket_policy_shares(path, now_ms):
+    for share in reader.run_query(read_bucket_policy_shares, path, now_ms):
         if share.policy is not None:
             document = share.policy.document
             continue
-        is_directory = (stat := reader.stat(share.path)) is None or stat.is_directory
+        is_directory = (stat := reader.run_query(stat_path, share.path)) is None or stat.is_directory
         key = (share.path + "/" * is_directory)[len(path) + 1 :]
         keys.append(SharedKey(key, is_directory, share.lists, share.expires_at_ms))
     return add_statements(document, path[1:], keys)

@@ -41,6 +41,10 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.public_access import is_share_suspended
 from raftfs.server.state.queries.key_history import KeyHistoryPage
+from raftfs.server.state.reads.access import read_bucket_policy_shares, read_public_shares
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import fill_version_ids, list_key_history, read_kept_usage
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
 
@@ -189,20 +193,20 @@ class BucketRoutes(RouteGroup):
         return body.model_copy(update={"expendable_history": True})
 
     def _has_own_acl(self, path: str) -> bool:
-        shares = self.service.reader.public_shares(path, self._now_ms())
+        shares = self.service.reader.run_query(read_public_shares, path, self._now_ms())
         return any(share.path == path and public_shares.is_unrestricted(share) for share in shares)
 
     async def _has_versions(self, path: str, request: Request) -> bool:
         """Return True if the bucket has versions that a history policy keeps or that S3 clients see."""
         reader = self.service.reader
         with reader.transaction():
-            stat = reader.stat(path)
+            stat = reader.run_query(stat_path, path)
             if stat is None or not stat.is_directory:
                 return False
             has_policy = reader.run_query(find_history_policy, path) or any(
                 not one.ended_ms for one in reader.run_query(list_history_policies_in, path)
             )
-            kept_files, _ = reader.kept_usage(path)
+            kept_files, _ = reader.run_query(read_kept_usage, path)
         try:
             versioning = buckets.decode_versioning(stat.metadata)
         except MalformedSetting:
@@ -226,12 +230,12 @@ class BucketRoutes(RouteGroup):
         """Revoke the ACL and the policy of a name that has no bucket, so that a new one does not inherit them."""
         reader = self.service.reader
         with reader.transaction():
-            if reader.stat(path) is not None:
+            if reader.run_query(stat_path, path) is not None:
                 return
-            has_policy = bool(reader.bucket_policy_shares(path, self._now_ms()))
+            has_policy = bool(reader.run_query(read_bucket_policy_shares, path, self._now_ms()))
         if has_policy:
             await self.service.proposer.propose(bucket_policy_command(path, None), timeout_s=write.timeout_s)
-        for share in reader.public_shares(path, self._now_ms()):
+        for share in reader.run_query(read_public_shares, path, self._now_ms()):
             if share.path == path:
                 await self.service.proposer.propose(ShareRevoke(share.name), timeout_s=write.timeout_s)
 
@@ -252,14 +256,18 @@ def configure_command(path: str, settings: models.BucketSettings, if_match: int 
 
 def _read_next_versions(path: str, previous: KeyHistoryPage, reader: Reader) -> KeyHistoryPage:
     after = previous.after or ""
-    page = reader.key_history(path, limit=limits.PAGE_ENTRIES_DEFAULT, after=after, before=previous.before)
+    page = reader.run_query(
+        list_key_history, path, limit=limits.PAGE_ENTRIES_DEFAULT, after=after, before=previous.before
+    )
     with suppress(MalformedSetting):  # then no version is marked as hidden
-        reader.add_version_ids(page.entries, [])
+        reader.run_query(fill_version_ids, page.entries, [])
     return page
 
 
 def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader) -> models.BucketList:
-    page = reader.list(paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT, "get-settings"))
+    page = reader.run_query(
+        list_entries, paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT, "get-settings")
+    )
     found = []
     for stat in page.entries:
         if not (stat.is_directory and models.is_bucket_name(stat.path[1:]) and has_role("get-settings", stat.path)):
@@ -270,14 +278,14 @@ def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader
 
 
 def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None:
-    stat = reader.stat(path)
+    stat = reader.run_query(stat_path, path)
     quota = reader.run_query(load_quota, path)
     if stat is None or quota is None:
         return None
     settings, malformed = _decode_settings(stat.metadata)
     lock = reader.run_query(find_object_lock_configuration, path)
-    covering = reader.public_shares(path, now_ms)
-    shares = [*covering, *reader.bucket_policy_shares(path, now_ms)]
+    covering = reader.run_query(read_public_shares, path, now_ms)
+    shares = [*covering, *reader.run_query(read_bucket_policy_shares, path, now_ms)]
     return models.Bucket.model_validate(
         {
             "name": path[1:],

@@ -50,6 +50,15 @@ from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state import ObjectLock, PastVersion, Reader, Removal
 from raftfs.server.state.commands import Code, Forget, SetSettings, Snapshot, SnapshotCreate, SnapshotDelete, TagVersion
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.history import (
+    fill_version_ids,
+    find_version_by_id,
+    list_key_history,
+    list_path_history,
+    read_deleted_entries,
+    read_recent_deletions,
+)
+from raftfs.server.state.reads.housekeeping import read_cluster_settings
 from raftfs.server.state.rules import min_format_for_settings
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 from raftfs.server.state.version_tables.read_holds import READ_HOLD_PREFIX
@@ -109,18 +118,18 @@ class HistoryRoutes(RouteGroup):
             if version_id is not None:
                 return *_find_version(reader, path, version_id), None, None
             if recursive and removed:
-                page = reader.recent_deletions(path, limit=limit, before=before)
+                page = reader.run_query(read_recent_deletions, path, limit=limit, before=before)
             elif not (recursive or removed):
-                page = reader.history(path, limit=limit, before=before)
+                page = reader.run_query(list_path_history, path, limit=limit, before=before)
             else:
                 return read_by_key(reader)
             return page.entries, page.removals, page.next, None
 
         def read_by_key(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = (
-                reader.deleted_entries(path, limit=limit, after=after)
+                reader.run_query(read_deleted_entries, path, limit=limit, after=after)
                 if removed
-                else reader.key_history(path, limit=limit, prefix=prefix, after=after, before=before)
+                else reader.run_query(list_key_history, path, limit=limit, prefix=prefix, after=after, before=before)
             )
             return page.entries, page.removals, page.before, page.after
 
@@ -132,7 +141,7 @@ class HistoryRoutes(RouteGroup):
             if removed and (pruned := reader.run_query(load_pruned_histories, path)):
                 notices["pruned_histories"] = [one._asdict() for one in pruned]
             with suppress(MalformedSetting):  # the history stays readable, with the IDs that are stored
-                reader.add_version_ids(page[0], page[1])
+                reader.run_query(fill_version_ids, page[0], page[1])
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
             authors.load(reader, revisions + [one.revision for one in page[1]])
             locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
@@ -246,7 +255,7 @@ class HistoryRoutes(RouteGroup):
     )
     async def settings(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response(self.service.reader.settings())
+        return json_response(self.service.reader.run_query(read_cluster_settings))
 
     @json_write_endpoint(
         "PATCH /v1/cluster/settings",
@@ -258,12 +267,12 @@ class HistoryRoutes(RouteGroup):
         command = SetSettings(body.model_dump(exclude_unset=True))
         self.service.proposer.require_data_format(min_format_for_settings(command.values))
         await self.service.proposer.write(command, write)
-        return json_response(self.service.reader.settings())
+        return json_response(self.service.reader.run_query(read_cluster_settings))
 
 
 def _find_version(reader: Reader, path: str, version_id: str) -> tuple[list[PastVersion], list[Removal]]:
     try:
-        found = reader.find_version(path, version_id)
+        found = reader.run_query(find_version_by_id, path, version_id)
     except MalformedSetting as error:
         raise InvalidRequest(str(error)) from None
     if isinstance(found, Removal):

@@ -16,6 +16,8 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import HistoryPolicy, SetHistoryPolicy
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import read_kept_usage
 from raftfs.server.state.version_tables.history_policies import (
     StoredHistoryPolicy,
     find_history_policy,
@@ -108,7 +110,7 @@ def _read_status(path: str, reader: Reader) -> models.HistoryPolicyStatus:
 
 
 def _describe(path: str, stored: StoredHistoryPolicy | None, reader: Reader) -> models.HistoryPolicyStatus:
-    kept_files, kept_bytes = reader.kept_usage(path)
+    kept_files, kept_bytes = reader.run_query(read_kept_usage, path)
     return models.HistoryPolicyStatus(
         path=path,
         policy=history_policy_model(stored),
@@ -122,6 +124,6 @@ def _describe(path: str, stored: StoredHistoryPolicy | None, reader: Reader) -> 
 
 def _exists(path: str, reader: Reader) -> bool:
     try:
-        return reader.stat(path) is not None
+        return reader.run_query(stat_path, path) is not None
     except NotADirectory:
         return False

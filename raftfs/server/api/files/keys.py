@@ -22,6 +22,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.key_deletion import KeyDeletions, KeyOutcome
 from raftfs.server.service.proposals import request_fingerprint
 from raftfs.server.state.commands import DeleteKeys, KeyDeletion, PutDirectoryKey
+from raftfs.server.state.reads.entries import stat_path
 
 
 class KeyRoutes(RouteGroup):
@@ -86,7 +87,7 @@ class KeyRoutes(RouteGroup):
         """Add the directory's mode and owner, if the data format does not preserve them."""
         if self.service.reader.applied_position().format >= Since.DIRECTORY_OWNERSHIP:
             return command
-        present = self.service.reader.stat(command.path)
+        present = self.service.reader.run_query(stat_path, command.path)
         if present is None:
             return command
         return replace(command, metadata=ownership_of(present.metadata) | command.metadata)

@@ -25,6 +25,7 @@ from raftfs.server.state.commands import PauseLifecycle, SetLifecycle
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules
 from raftfs.server.state.lifecycle.table import list_lifecycle_paths, load_lifecycle
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.reads.entries import stat_path
 
 _RULES_RESPONSE = ResponseSpec("The directory's lifecycle rules and their status.", models.Lifecycle)
 
@@ -116,7 +117,7 @@ def _to_records(rules: Sequence[models.LifecycleRule]) -> list[LifecycleRule]:
 
 
 def _require_directory(path: str, reader: Reader) -> None:
-    if (found := reader.stat(path)) is None:
+    if (found := reader.run_query(stat_path, path)) is None:
         raise NotFound(f"{path} does not exist")
     if not found.is_directory:
         raise NotADirectory(f"{path} is a file")

@@ -10,6 +10,7 @@ from raftfs.common.http import Request, Response, problem_response
 from raftfs.common.protocol.headers import ANCESTORS_REVISION, NAMES_REVISION, PARENT_INODE
 from raftfs.errors import NotFound
 from raftfs.server.api.files.reading import add_freshness_headers, head_response
+from raftfs.server.state.reads.entries import read_names_revision, stat_path
 from raftfs.server.state.tables.namespace import ancestors_revision
 
 if TYPE_CHECKING:
@@ -25,9 +26,9 @@ def mount_lookup_response(reader: Reader, stat: Stat | None, info: ReadInfo, req
         add_freshness_headers(response.headers, info)
     else:
         response = head_response(stat, info, request)
-        if stat.is_directory and (revision := reader.names_revision(stat.inode)) is not None:
+        if stat.is_directory and (revision := reader.run_query(read_names_revision, stat.inode)) is not None:
             response.headers[NAMES_REVISION] = str(revision)
-    parent = reader.stat(paths.split(request.path)[0])
+    parent = reader.run_query(stat_path, paths.split(request.path)[0])
     if parent is not None and parent.is_directory:
         response.headers[PARENT_INODE] = str(parent.inode)
     response.headers[ANCESTORS_REVISION] = str(reader.run_query(ancestors_revision, request.path))

@@ -19,6 +19,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.commands import Quota, SetQuota
 from raftfs.server.state.files.quota_list import list_quotas
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.entries import stat_path
 
 _QUOTA_RESPONSE = ResponseSpec("The directory's quota and current usage.", models.Quota)
 
@@ -72,7 +73,11 @@ class QuotaRoutes(RouteGroup):
 def _quota_response(path: str, reader: Reader) -> Response:
     quota = reader.run_query(load_quota, path)
     if quota is None:
-        raise NotFound(f"{path} does not exist") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
+        raise (
+            NotFound(f"{path} does not exist")
+            if reader.run_query(stat_path, path) is None
+            else NotADirectory(f"{path} is a file")
+        )
     return json_response(quota_json(quota))
 
 

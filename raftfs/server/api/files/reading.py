@@ -80,6 +80,10 @@ from raftfs.server.state.chunks.uploads import list_uploads, load_last_activity_
 from raftfs.server.state.commands import Page, Stat, UploadState
 from raftfs.server.state.queries.listing import KeyPage, decode_listing_cursor, encode_listing_cursor
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.exports import export_changed_small_files
+from raftfs.server.state.reads.listings import list_entries, list_key_page
+from raftfs.server.state.reads.position import read_revision_at_time
 from raftfs.server.state.tables.namespace import PRUNED_INODE, PRUNED_REVISION, decode_record
 
 _RANGE_HEADERS: Final = (
@@ -373,8 +377,8 @@ class ReadRoutes(RouteGroup):
         page, info = await self.service.files.query(
             path,
             parse_read_options(request),
-            lambda reader: reader.export_changed_small_files(
-                path, since, reader.revision() if until is None else until
+            lambda reader: reader.run_query(
+                export_changed_small_files, path, since, reader.revision() if until is None else until
             ),
         )
         return await respond_with_export(self.service, page, info)
@@ -412,7 +416,7 @@ def exceeds_frame(request: Request, path: str, reader: Reader) -> bool:
     if request.frame_bytes_max is None or not may_exceed_frame(request):
         return False
     with suppress(errors.RaftfsError):  # the read itself reports it
-        if (stat := reader.stat(path)) is not None:
+        if (stat := reader.run_query(stat_path, path)) is not None:
             start, stop = parse_range(request.headers.get("Range"), stat.size) or (0, stat.size)
             return stop - start > request.frame_bytes_max and should_send_content(request.headers, stat)
     return False
@@ -463,12 +467,13 @@ def _build_listing_reader(
         if cursor is not None or revision is not None:
             raise errors.InvalidRequest(_TIME_CONFLICT)
         require_history_access()
-        return lambda reader: reader.list(
+        return lambda reader: reader.run_query(
+            list_entries,
             path,
             limit=limit,
             recursive=recursive,
             glob=glob,
-            revision=reader.revision_at_time(time_ms),
+            revision=reader.run_query(read_revision_at_time, time_ms),
             tops=tops,
             placeholders=placeholders,
         )
@@ -476,7 +481,8 @@ def _build_listing_reader(
         raise errors.InvalidRequest("query parameters 'prefix' and 'after' require order=keys")
     if cursor is not None and is_share_visitor():
         return partial(_list_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
-    return lambda reader: reader.list(
+    return lambda reader: reader.run_query(
+        list_entries,
         path,
         limit=limit,
         cursor=cursor,
@@ -499,7 +505,8 @@ def _build_key_reader(
         raise errors.InvalidRequest(
             "order=keys cannot be combined with cursor, glob or skip_pruned, and its prefix must not contain a slash"
         )
-    return lambda reader: reader.list_keys(
+    return lambda reader: reader.run_query(
+        list_key_page,
         path,
         limit=query.get("limit"),
         recursive=query.get("recursive"),
@@ -519,7 +526,9 @@ def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, re
     """Return the listing page after ``cursor`` from the current revision, not the one encoded in the cursor. A visitor
     could forge the encoded revision to see deleted files through a share."""
     current = encode_listing_cursor(query, reader.revision(), decode_listing_cursor(query, cursor)[1])
-    return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
+    return reader.run_query(
+        list_entries, query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob
+    )
 
 
 def _upload_json(one: UploadState, now_ms: int, active_ms: int) -> dict[str, Any]:

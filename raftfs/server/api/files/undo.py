@@ -19,6 +19,7 @@ from raftfs.server.state import Reader
 from raftfs.server.state.commands import SnapshotCreate, Transaction
 from raftfs.server.state.files.snapshots import load_snapshots
 from raftfs.server.state.queries.listing import serialize_cursor
+from raftfs.server.state.reads.housekeeping import read_cluster_settings
 from raftfs.server.state.undo.changes import Selection, read_changes
 from raftfs.server.state.undo.decisions import NOT_EMPTY, UndoStep
 from raftfs.server.state.undo.planning import UndoCursor, UndoPage, parse_undo_cursor, plan_undo
@@ -124,7 +125,7 @@ class UndoRoutes(RouteGroup):
                 command = SnapshotCreate(snapshot, None, round(limits.RESTORE_UNDO_S * 1000))
                 await self.service.proposer.propose(command, timeout_s=request.remaining_s())
         except (errors.AlreadyExists, errors.InvalidRequest) as error:
-            settings = self.service.reader.settings()
+            settings = self.service.reader.run_query(read_cluster_settings)
             if not (settings["history_age_s"] and settings["history_versions"]):
                 error.detail = f"the history is turned off, and no snapshot can be created first: {error.detail}"
                 raise

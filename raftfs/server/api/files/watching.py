@@ -20,6 +20,7 @@ from raftfs.server.service.files.watches import Watch
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Change, Event, Reader
 from raftfs.server.state.queries.events import MovedOutOfWatchedTree
+from raftfs.server.state.reads.position import read_timeline_id_at, require_on_timeline
 
 _RECONNECT_DELAY_MS: Final = 500  # for browsers
 _SSE_HEADERS: Final = {
@@ -57,12 +58,12 @@ class WatchRoute(RouteGroup):
         with reader.transaction():
             self.service.access.require_valid_credentials(reader)
             if since is not None:
-                reader.require_revision_on_timeline(since, timeline)
+                reader.run_query(require_on_timeline, since, timeline)
             if (revision := request.query.get("at")) is None:
                 revision = reader.revision()
             else:
-                reader.require_revision_on_timeline(revision, None)
-            return json_response({"revision": revision, "timeline": reader.timeline_id_at(revision)})
+                reader.run_query(require_on_timeline, revision, None)
+            return json_response({"revision": revision, "timeline": reader.run_query(read_timeline_id_at, revision)})
 
     @operation(
         "GET /v1/watch",
@@ -116,7 +117,7 @@ def _parse_timeline_id(request: Request) -> str | None:
 async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
     """Yield the server-sent events. Closing the generator closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
-        timeline = reader.timeline_id_at(watch.revision)
+        timeline = reader.run_query(read_timeline_id_at, watch.revision)
         begin = _encode_json({"revision": watch.revision})
         yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (
             _RECONNECT_DELAY_MS,
@@ -124,9 +125,11 @@ async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) ->
             begin,
         )
         async for events in found:
-            before, timeline = timeline, reader.timeline_id_at(watch.revision)
+            before, timeline = timeline, reader.run_query(read_timeline_id_at, watch.revision)
             blocks = [
-                _encode_event(event, timeline if timeline == before else reader.timeline_id_at(event.revision))
+                _encode_event(
+                    event, timeline if timeline == before else reader.run_query(read_timeline_id_at, event.revision)
+                )
                 for event in events
             ]
             if not events or events[-1].revision != watch.revision:

@@ -18,6 +18,10 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Change, Reader
 from raftfs.server.state.commands import Result
+from raftfs.server.state.reads.contents import read_chunk_digests
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.listings import list_entries
 
 _FILE_CREATING_KINDS: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
@@ -59,7 +63,11 @@ class AckAllWaiter:
         if not result.revision or (result.stat is None and not result.operations):
             return
         revision = StoreRevision(result.revision)
-        changes = [one for one in self._reader.events(revision - 1)[0].changes if one.kind in _FILE_CREATING_KINDS]
+        changes = [
+            one
+            for one in self._reader.run_query(list_events, revision - 1)[0].changes
+            if one.kind in _FILE_CREATING_KINDS
+        ]
         if not any(one.is_directory and one.kind != "created" for one in changes):
             written = _written_chunk_digests(self._reader, changes, revision)
             while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
@@ -111,8 +119,13 @@ def _written_chunk_digests(
             continue
         cursor: str | None = None
         while True:
-            page = reader.list(
-                change.path, limit=limits.PAGE_ENTRIES_DEFAULT, recursive=True, revision=revision, cursor=cursor
+            page = reader.run_query(
+                list_entries,
+                change.path,
+                limit=limits.PAGE_ENTRIES_DEFAULT,
+                recursive=True,
+                revision=revision,
+                cursor=cursor,
             )
             for entry in page.entries:
                 yield None
@@ -124,9 +137,11 @@ def _written_chunk_digests(
 
 
 def _file_chunk_digests(reader: Reader, path: str, revision: StoreRevision) -> Iterator[bytes]:
-    version = reader.open(path, revision)
+    version = reader.run_query(open_version, path, revision)
     if version is None or version.data is not None:
         return
     page_bytes = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
     for start in range(0, version.stat.size, page_bytes):
-        yield from reader.chunk_digests(version.content, start, min(start + page_bytes, version.stat.size))
+        yield from reader.run_query(
+            read_chunk_digests, version.content, start, min(start + page_bytes, version.stat.size)
+        )

@@ -27,6 +27,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.chunks import estimate_chunks_after_seq, find_chunks, last_chunk_seq
 
 _log = logging.getLogger(__name__)
 
@@ -118,7 +119,7 @@ class Backfill:
         present. None while directories are being compared with the state."""
         if self._scanned_seq is None or self._slots_to_compare or not self._uses_latest_table:
             return None
-        unscanned = self._reader.estimate_chunks_after_seq(self._scanned_seq, self._owned_slots)
+        unscanned = self._reader.run_query(estimate_chunks_after_seq, self._scanned_seq, self._owned_slots)
         return self.missing.totals.plus(unscanned).plus((len(self._corrupt_digests), 0))
 
     @property
@@ -129,7 +130,7 @@ class Backfill:
         """Return one byte for each of these absent chunks: 1 if all current members have reported that they lack it."""
         unlisted = set()
         if self.missing.lost_backlog:
-            found = await self._thread.call(lambda reader: reader.find_chunks(digests))
+            found = await self._thread.call(lambda reader: reader.run_query(find_chunks, digests))
             owned = [(seq, ref) for seq, ref in found if ref.digest[0] in self._owned_slots]
             unlisted = {ref.digest for seq, ref in owned if self.missing.lost_backlog.covers(seq)}
         if self._unqueried_peers():
@@ -214,7 +215,7 @@ class Backfill:
             return
         owned_slots = {slot for slot in range(FOLDERS) if table.owns_slot(self._me, slot)}
         # A power failure can take the state back. Chunks that it does not have yet must be scanned when they return.
-        scanned_seq = min(cursor.scanned_seq, self._reader.last_chunk_seq())
+        scanned_seq = min(cursor.scanned_seq, self._reader.run_query(last_chunk_seq))
 
         def find_missing(reader: Reader) -> list[MissingChunk]:
             suspects = {*cursor.listed, *self._store.quarantined_digests()}
@@ -257,7 +258,7 @@ class Backfill:
         self._owned_slots = {slot for slot in range(FOLDERS) if table.owns_slot(self._me, slot)}
         self._slots_to_compare = set(self._owned_slots)
         self._is_counted = False
-        self._scanned_seq = self._reader.last_chunk_seq()
+        self._scanned_seq = self._reader.run_query(last_chunk_seq)
         self._scanned_index = self._complete_index = 0
         self.missing.lost_backlog = Backlog()
         self.missing.backlog = Backlog()
@@ -315,7 +316,7 @@ class Backfill:
     async def _queue_corrupt_chunks(self) -> None:
         if corrupt := self._corrupt_digests.copy():
             owned = [digest for digest in sorted(corrupt) if digest[0] in self._owned_slots]
-            found = await self._thread.call(lambda reader: reader.find_chunks(owned))
+            found = await self._thread.call(lambda reader: reader.run_query(find_chunks, owned))
             self.missing.enqueue(MissingChunk(seq, ref) for seq, ref in found)
             self._corrupt_digests -= corrupt
             for digest in corrupt - {ref.digest for _, ref in found}:
@@ -386,7 +387,7 @@ class Backfill:
 
         def check(reader: Reader) -> tuple[set[bytes], set[bytes]]:
             absent = [ref.digest for ref in page if not self._store.has(ref.digest)]
-            return set(absent), {ref.digest for _, ref in reader.find_chunks(absent)}
+            return set(absent), {ref.digest for _, ref in reader.run_query(find_chunks, absent)}
 
         absent, needed = await self._thread.call(check)
         for ref in page:

@@ -10,6 +10,12 @@ from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.chunk_replication.missing_chunks import MissingChunk, SeqRange
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef
+from raftfs.server.state.reads.chunks import (
+    chunks_in_sequence_order,
+    chunks_in_slot,
+    find_chunks,
+    newest_chunks_between,
+)
 
 
 class SlotComparison(NamedTuple):
@@ -33,7 +39,7 @@ def compare_slots(
     compared = []
     rows = 0
     for slot in slots:
-        referenced = reader.chunks_in_slot(slot)
+        referenced = reader.run_query(chunks_in_slot, slot)
         absent = referenced.keys() - store.digests_in_slot(slot) if referenced else ()
         for digest in absent:
             seq, length = referenced[digest]
@@ -50,7 +56,7 @@ def compare_slots(
 
 def scan_newer_chunks(store: ChunkStore, slots: Container[int], first_seq: int, reader: Reader) -> ScannedPage:
     """Examine one page of chunks, from the number ``first_seq`` upwards."""
-    page = reader.chunks_in_sequence_order(first_seq - 1, limits.BACKFILL_PAGE_CHUNKS)
+    page = reader.run_query(chunks_in_sequence_order, first_seq - 1, limits.BACKFILL_PAGE_CHUNKS)
     next_seq = page[-1][0] + 1 if page else first_seq
     return ScannedPage(_select_absent(store, slots, page), next_seq, len(page) < limits.BACKFILL_PAGE_CHUNKS)
 
@@ -59,7 +65,7 @@ def scan_range_downwards(
     store: ChunkStore, slots: Container[int], numbers: SeqRange, count: int, reader: Reader
 ) -> ScannedPage:
     """Examine the ``count`` newest chunks of a range."""
-    page = reader.newest_chunks_between(numbers.first, numbers.last, count)
+    page = reader.run_query(newest_chunks_between, numbers.first, numbers.last, count)
     is_last = len(page) < count
     next_seq = numbers.first - 1 if is_last else page[-1][0] - 1
     return ScannedPage(_select_absent(store, slots, page), next_seq, is_last)
@@ -68,7 +74,7 @@ def scan_range_downwards(
 def find_missing(store: ChunkStore, digests: Iterable[bytes], reader: Reader) -> list[MissingChunk]:
     """Return those of these chunks that are referenced and have no file."""
     absent = [digest for digest in digests if not store.has(digest)]
-    return [MissingChunk(seq, ref) for seq, ref in reader.find_chunks(absent)]
+    return [MissingChunk(seq, ref) for seq, ref in reader.run_query(find_chunks, absent)]
 
 
 def _select_absent(store: ChunkStore, slots: Container[int], page: list[tuple[int, ChunkRef]]) -> list[MissingChunk]:

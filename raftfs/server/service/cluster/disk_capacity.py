@@ -30,6 +30,7 @@ from raftfs.server.service.placement import witness
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Space
 from raftfs.server.state.commands import Command, Placement
+from raftfs.server.state.reads.housekeeping import needs_pruning, read_cluster_settings
 
 log = logging.getLogger(__name__)
 
@@ -153,10 +154,10 @@ class FullDiskPolicy:
         if not (critical := self._full_voters_blocking_quorum()):
             return
         where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
-        if self._reader.is_prune_due(self._consensus.clocks.time_ms()):
+        if self._reader.run_query(needs_pruning, self._consensus.clocks.time_ms()):
             detail = f"{where}; deletions resume when old history has been pruned"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
-        if self._reader.settings()["history_age_s"]:
+        if self._reader.run_query(read_cluster_settings)["history_age_s"]:
             raise StorageFull(
                 f"{where}, so files can be deleted only with the setting history_age_s=0, which permanently deletes "
                 f"all history. There may be a better way. {FULL_DISK_ADVICE}",

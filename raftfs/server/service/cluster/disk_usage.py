@@ -29,6 +29,8 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.chunks import chunks_in_slot
+from raftfs.server.state.reads.housekeeping import read_cluster_settings
 from raftfs.server.state.space_usage import HistoryBytes, Holder, count_dead_pack_bytes, measure_held_bytes
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
@@ -171,7 +173,7 @@ class DiskUsageMeter:
             return False
         # Deletions continue at their rate so far, and the history grows until the first of them expires.
         age_ms = max(1, context.consensus.clocks.time_ms() - history.first_deletion_ms)
-        remaining_ms = context.reader.settings()["history_age_s"] * 1000 - age_ms
+        remaining_ms = context.reader.run_query(read_cluster_settings)["history_age_s"] * 1000 - age_ms
         growth = history.stored_deleted * remaining_ms // age_ms
         return max(growth, history.stored) > context.space.free_bytes - context.space.reserve_bytes
 
@@ -229,7 +231,7 @@ class DiskUsageMeter:
         for slot in range(0, FOLDERS, stride):
             raise_if_read_cancelled()
             if stored := self._store.digests_in_slot(slot):
-                total += sum(map(self._store.stored_bytes, stored - reader.chunks_in_slot(slot).keys()))
+                total += sum(map(self._store.stored_bytes, stored - reader.run_query(chunks_in_slot, slot).keys()))
         return total * stride
 
 

@@ -18,6 +18,7 @@ from raftfs.server.service.placement import rebalance_plan
 from raftfs.server.service.placement.witness import report_witness
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import Placement, SetPlacement
+from raftfs.server.state.reads.chunks import total_chunk_bytes
 
 _USED_BYTES_CACHE_S: Final = 60.0
 _CACHE_TIMES_SCAN: Final = 500  # so the scans take at most 0.2 % of a core
@@ -138,7 +139,7 @@ class PlacementController:
         index = self._consensus.applied_index
         if index != self._cached_index and self._clock.monotonic() >= self._cache_expiry_s:
             started_s = self._clock.monotonic()
-            self._cached_used_bytes = await self._thread.call(lambda reader: reader.total_chunk_bytes())
+            self._cached_used_bytes = await self._thread.call(lambda reader: reader.run_query(total_chunk_bytes))
             now_s = self._clock.monotonic()
             self._cache_expiry_s = now_s + max(_USED_BYTES_CACHE_S, _CACHE_TIMES_SCAN * (now_s - started_s))
             self._cached_index = index

@@ -28,6 +28,8 @@ from raftfs.server.service.placement.slot_coverage import count_under_replicated
 from raftfs.server.service.placement.witness import report_witness
 from raftfs.server.service.read_holds import DelayingReader
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
+from raftfs.server.state.reads.housekeeping import read_snapshot_overdue_ms
+from raftfs.server.state.reads.position import read_cluster_identity
 from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 
 WAITING_TO_JOIN: Final = (
@@ -169,7 +171,7 @@ class ClusterView:
         commit = max(one.commit_index for one in reachable.values())
         total = {name: one.total_bytes for name, one in reachable.items() if one.total_bytes is not None}
         free = {name: one.free_bytes for name, one in reachable.items() if one.free_bytes is not None}
-        overdue_ms = self._reader.snapshot_overdue_ms(self._consensus.clocks.time_ms())
+        overdue_ms = self._reader.run_query(read_snapshot_overdue_ms, self._consensus.clocks.time_ms())
         return models.ClusterStatus(
             cluster_id=self._config.cluster_id,
             identity=self.identity,
@@ -195,7 +197,7 @@ class ClusterView:
     @property
     def identity(self) -> str | None:
         """The generated identity of the cluster, which never changes; None before data format 5."""
-        self._identity = self._identity or self._reader.cluster_identity()
+        self._identity = self._identity or self._reader.run_query(read_cluster_identity)
         return self._identity
 
     @property

@@ -15,6 +15,7 @@ from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader, copy_size_upper_bound
 from raftfs.server.state.commands import Placement
+from raftfs.server.state.reads.chunks import chunk_bytes_after_seq, last_chunk_seq
 
 log = logging.getLogger(__name__)
 
@@ -90,5 +91,5 @@ class WitnessRole:
 
     def _read_new_chunks(self, reader: Reader) -> tuple[int, int]:
         if self._sampled_seq is None:
-            return reader.last_chunk_seq(), 0
-        return reader.chunk_bytes_after_seq(self._sampled_seq)
+            return reader.run_query(last_chunk_seq), 0
+        return reader.run_query(chunk_bytes_after_seq, self._sampled_seq)

@@ -24,6 +24,7 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import GarbageCollector
 from raftfs.server.state.erasure.batches import ErasureProgress, load_erasure_log_indexes, load_erasure_progress
+from raftfs.server.state.reads.chunks import is_chunk_referenced
 from raftfs.server.state.wiping import wipe_deleted_data
 
 _log = logging.getLogger(__name__)
@@ -165,7 +166,9 @@ class ErasureWiper:
         index = max((seal for seal in self._covered_indexes if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
             await self._housekeeping.call(
-                lambda reader: self._store.purge_evicted_and_quarantined(reader.is_chunk_referenced)
+                lambda reader: self._store.purge_evicted_and_quarantined(
+                    lambda digest: reader.run_query(is_chunk_referenced, digest)
+                )
             )
             self._chunks_index = index
 

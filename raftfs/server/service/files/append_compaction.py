@@ -14,6 +14,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state.commands import ChunkRef, CompactAppends
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
 from raftfs.server.state.tables.pieces import InlineByteRun
 
 _log = logging.getLogger(__name__)
@@ -46,7 +47,7 @@ class AppendCompactor:
         task.add_done_callback(lambda _: self._compacting.discard(inode))
 
     async def _compact(self, inode: int, stop: int, min_bytes: int) -> None:
-        read = partial(self._reader.call, lambda reader: reader.find_compactable_inline_bytes(inode, stop))
+        read = partial(self._reader.call, lambda reader: reader.run_query(find_compactable_inline_bytes, inode, stop))
         while True:
             found = await self._repair.read_with_repair(read, f"inode {inode}")
             if found is None or len(found.data) < min_bytes:

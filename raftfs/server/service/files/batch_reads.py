@@ -14,6 +14,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, Pruned
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.storage.packs import CorruptContent
 from raftfs.server.state.tables.patches import read_content
 from raftfs.server.state.tables.pieces import ContentPiece
@@ -31,7 +32,7 @@ class FileRange(NamedTuple):
 def find_piece(reader: Reader, wanted: FileRange) -> ContentPiece | None:
     """Return the piece that holds the whole range, unless there is none or it has patches."""
     with suppress(CorruptContent, InvalidRequest, IsADirectory, NotADirectory, Pruned):
-        version = reader.open(wanted.path, wanted.revision)
+        version = reader.run_query(open_version, wanted.path, wanted.revision)
         if version is None or wanted.stop > version.stat.size:
             return None
         if version.data is not None:

@@ -17,6 +17,8 @@ from raftfs.errors import InvalidRequest, NotADirectory, NotFound
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import ConfigureBucket, MakeDirectory, SetMetadata, Transaction
+from raftfs.server.state.reads.access import read_s3_secret
+from raftfs.server.state.reads.entries import stat_path
 
 _SETTINGS_OF_OLDER_APPLY: Final = ("versioning", "cors")
 """``raftfs apply`` of earlier releases changes these as a gateway does, but with an ordinary token."""
@@ -30,7 +32,7 @@ def for_active_format(command: ConfigureBucket, reader: Reader) -> ConfigureBuck
     if not _needs_metadata_write(command, reader):
         return command
     with reader.transaction():
-        stat = reader.stat(command.path)
+        stat = reader.run_query(stat_path, command.path)
         revision = reader.newest_revision()
     if stat is None:
         raise NotFound(f"{command.path} does not exist", outcome="not_applied")
@@ -91,7 +93,7 @@ def from_older_gateway(command: SetMetadata, reader: Reader) -> ConfigureBucket 
         return command
     if name not in _SETTINGS_OF_OLDER_APPLY and not _may_be_gateway(reader):
         return command
-    stat = reader.stat(command.path)
+    stat = reader.run_query(stat_path, command.path)
     if stat is not None and not stat.is_directory:
         return command
     given = {key: value for key, value in command.metadata.items() if value is not None}
@@ -124,4 +126,4 @@ def _may_be_gateway(reader: Reader) -> bool:
         return True
     if caller.record is None:  # only ``Raftfs-S3-Key`` yields a token id without a record
         return caller.token != 0
-    return reader.s3_secret(caller.record.name) is not None
+    return reader.run_query(read_s3_secret, caller.record.name) is not None

@@ -46,6 +46,7 @@ from raftfs.server.state.commands import (
     UploadAbort,
     omit_unused_fields,
 )
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.tables.patches import PatchedContent, find_patched
 
 
@@ -166,7 +167,7 @@ class FileComposer:
             return None
         with self._reader.transaction():
             try:
-                version = self._reader.open(command.path)
+                version = self._reader.run_query(open_version, command.path)
             except IsADirectory:
                 return None
             if version is None or version.stat.revision != command.if_match:

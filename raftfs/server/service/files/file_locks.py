@@ -27,6 +27,8 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.required_actions import Need
 from raftfs.server.state import Claim
 from raftfs.server.state.commands import Delegate, Delegation, FileLock, Result, SetFileLock
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.locks import read_delegation, read_delegations, read_file_locks
 
 _RECALLS_RPC: Final = "locks.recalls"
 _REQUEST_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
@@ -74,8 +76,8 @@ class FileLockService:
             await self._recall_delegation(path, inode, timeout_s)
             with self._reader.transaction():
                 now_ms = self._access.lease_time_ms()
-                if self._reader.delegation(path, now_ms, inode) is None:
-                    return self._reader.file_locks(path, now_ms, inode)
+                if self._reader.run_query(read_delegation, path, now_ms, inode) is None:
+                    return self._reader.run_query(read_file_locks, path, now_ms, inode)
 
     def _require_inode_at_path(self, role: Need, path: str, inode: int | None, revision: StoreRevision | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
@@ -84,7 +86,7 @@ class FileLockService:
             return
         for at in {None, revision}:
             with suppress(Pruned, InvalidRequest):
-                if (found := self._reader.stat(path, at)) is not None and found.inode == inode:
+                if (found := self._reader.run_query(stat_path, path, at)) is not None and found.inode == inode:
                     return
         raise NotFound(f"the file with inode {inode} is not at {path}: look up its current path and try again")
 
@@ -95,7 +97,7 @@ class FileLockService:
         recalled = await self._exchange_recalls_with_leader(lease.token, None)
         return [
             (one, one.number in recalled)
-            for one in self._reader.delegations(lease, self._access.lease_time_ms())
+            for one in self._reader.run_query(read_delegations, lease, self._access.lease_time_ms())
             if one.inode is not None or has_role(("reader", "lock"), one.path)
         ]
 
@@ -104,7 +106,7 @@ class FileLockService:
         backoff = Backoff(limits.RECALL_LOOK_S_MIN, limits.RECALL_LOOK_S_MAX, factor=1.2)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
+        while (found := self._reader.run_query(read_delegation, path, self._access.lease_time_ms(), inode)) is not None:
             if loop.time() >= deadline_s:
                 holder = found.holder if has_role("reader", paths.ROOT) else "another client"
                 raise DeadlineExceeded(

@@ -62,6 +62,10 @@ from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersi
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
 from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
+from raftfs.server.state.reads.connection import ReadConnection
+from raftfs.server.state.reads.entries import open_version, read_object_lock, stat_path
+from raftfs.server.state.reads.exports import export_histories, export_selected, export_subtree
+from raftfs.server.state.reads.history import find_version_by_id
 from raftfs.server.state.version_tables.read_holds import supports_holds_of_paths
 from raftfs.server.state.version_tables.version_ids import load_versioning
 
@@ -104,7 +108,7 @@ class Files:
         only as an ancestor of its grants, or because it may write into it."""
         path = normalize(path)
         only_directory = require_stat_access(path, is_past=read.revision is not None)
-        found, info = await self._look_up(path, read, self._reader.stat, required_actions.PAST_STAT, only_directory)
+        found, info = await self._look_up(path, read, stat_path, required_actions.PAST_STAT, only_directory)
         if found.names_changed_ms and not can_list(found.path):
             found = msgspec.structs.replace(found, names_changed_ms=0)
         found, info = self.with_bucket_state(found, info)
@@ -115,7 +119,7 @@ class Files:
         path = normalize(path)
         needed = "get" if read.revision is None else ("get", "get-versions")
         is_ancestor = bool(readable_subtrees(path, needed))
-        version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
+        version, info = await self._look_up(path, read, open_version, "get-versions", is_ancestor)
         return self._open_version(version, info, read.revision, current_caller())
 
     async def stat_version(self, path: str, version_id: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
@@ -127,7 +131,7 @@ class Files:
             # Without versioning, null is only another name of the current file.
             if version_id != NULL_ID or reader.run_query(load_versioning, path).status is not None:
                 require_role(required_actions.FIND_VERSION, path)
-            return reader.find_version(path, version_id)
+            return reader.run_query(find_version_by_id, path, version_id)
 
         try:
             found, info = await self.query(path, read, find, needed="get", loop_steps_max=LOOP_HISTORY_STEPS_MAX)
@@ -145,7 +149,7 @@ class Files:
         revision = StoreRevision(info.version.at)
         with self._reader.transaction():
             try:
-                version = self._reader.open(stat.path, revision)
+                version = self._reader.run_query(open_version, stat.path, revision)
             except (Pruned, IsADirectory, NotADirectory):
                 version = None
             if version is None or version.stat.contents_revision != stat.contents_revision:  # deleted since the lookup
@@ -193,14 +197,18 @@ class Files:
     def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None, caller: Caller) -> OpenFile:
         """Open the file at a normalized path in the state that ``info`` describes, without a read barrier. Permissions
         must already have been checked. Raises NotFound, IsADirectory, Pruned."""
-        version = self._reader.open(path, revision)
+        version = self._reader.run_query(open_version, path, revision)
         if version is None:
             raise NotFound(f"{path} does not exist")
         return self._open_version(version, self.with_object_lock(info, version.stat), revision, caller)
 
     def object_lock(self, reader: Reader, stat: Stat) -> ObjectLock | None:
         """Return the lock of a version. Outside the directories with object lock, this runs no query."""
-        return reader.object_lock(stat) if self._is_under_object_lock(stat.path) and not stat.is_directory else None
+        return (
+            reader.run_query(read_object_lock, stat)
+            if self._is_under_object_lock(stat.path) and not stat.is_directory
+            else None
+        )
 
     def with_object_lock(self, info: ReadInfo, stat: Stat) -> ReadInfo:
         """Add the lock of the version that was read to ``info``, unless the caller reads through a share."""
@@ -238,7 +246,7 @@ class Files:
         self,
         path: str,
         read: ReadOptions,
-        get: Callable[[str, StoreRevision | None], Found | None],
+        lookup: Callable[[ReadConnection, str, StoreRevision | None], Found | None],
         for_earlier_version: Need,
         only_directory: bool,
     ) -> tuple[Found, ReadInfo]:
@@ -251,7 +259,7 @@ class Files:
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
             try:
-                found = get(path, read.revision)
+                found = self._reader.run_query(lookup, path, read.revision)
                 if found is None:
                     raise NotFound(f"{path} does not exist")
             except (NotFound, NotADirectory, IsADirectory) as error:
@@ -339,13 +347,14 @@ class Files:
         since: int | None,
         placeholders: bool = False,
     ) -> tuple[ExportPage, ReadInfo]:
-        """Return a page of ``Reader.export`` with all digests. Raises ChunkUnavailable, and the errors of ``query``."""
+        """Return a page of ``export_subtree`` with all digests. Raises ChunkUnavailable and ``query``'s errors."""
         path, lost = normalize(path), set[int]()
         if not has_role("get-versions", path):  # a cursor can name any revision
             since = None
 
         def get(reader: Reader) -> ExportPage:
-            return reader.export(
+            return reader.run_query(
+                export_subtree,
                 path,
                 limit=limit,
                 cursor=cursor,
@@ -362,12 +371,14 @@ class Files:
     async def export_entries(
         self, paths: Sequence[str], read: ReadOptions, since: int | None
     ) -> tuple[ExportPage, ReadInfo]:
-        """Like ``export``, for ``Reader.export_entries`` and normalized paths."""
+        """Like ``export``, for ``export_selected`` and normalized paths."""
         require_history_access()
         for path in paths:
             require_role(required_actions.READ_PAST_TREE, path)
         lost = set[int]()
-        query = partial(self.query, None, read, lambda reader: reader.export_entries(paths, read.revision, since, lost))
+        query = partial(
+            self.query, None, read, lambda reader: reader.run_query(export_selected, paths, read.revision, since, lost)
+        )
         page, info = await self._repair.read_with_repair(query, "an exported file", lost)
         return await self._with_all_digests(page, info), info
 
@@ -394,12 +405,14 @@ class Files:
     async def export_versions(
         self, request: VersionExportRequest, read: ReadOptions
     ) -> tuple[VersionExportPage, ReadInfo]:
-        """Like ``export``, for ``Reader.export_versions``."""
+        """Like ``export``, for ``export_histories``."""
         require_history_access()
         for path in request.only or [request.path]:
             require_role("reader", path)
         lost = set[int]()
-        query = partial(self.query, None, read, lambda reader: reader.export_versions(request, read.revision, lost))
+        query = partial(
+            self.query, None, read, lambda reader: reader.run_query(export_histories, request, read.revision, lost)
+        )
         page, info = await self._repair.read_with_repair(query, f"a version in {request.path}", lost)
         retryable = list[ChunkUnavailable]()
         for number, version in enumerate(page.versions):
@@ -418,7 +431,7 @@ class Files:
         Bytes that remain unreadable get a digest that matches no data, so that only the transfer of their file fails.
         Until then, their errors are added to ``retryable``, because a replica owner may come back.
         """
-        version = self._reader.open(entry.stat.path, revision)
+        version = self._reader.run_query(open_version, entry.stat.path, revision)
         if version is None:
             raise NotFound(f"{entry.stat.path} does not exist")
         opened, recipes = self._open_version(version, info, revision, current_caller()), iter(entry.recipes)

@@ -21,6 +21,7 @@ from raftfs.server.service.files.uploading.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import CompactPatches, Patch
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.tables.patches import PatchedContent, find_patched, list_uncompacted_patch_series
 
 _log = logging.getLogger(__name__)
@@ -62,7 +63,7 @@ class PatchCompactor:
         self._last_seen_series = 0  # the newest series that the previous round saw
 
     def on_patch(self, path: str) -> None:
-        version = self._reader.open(path)
+        version = self._reader.run_query(open_version, path)
         patched = None if version is None else self._reader.run_query(find_patched, version.content)
         if (
             patched is not None

@@ -10,6 +10,7 @@ from raftfs.models.transactions import wrong_version_error
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion
 from raftfs.server.state.queries.moved_versions import find_moved_version
+from raftfs.server.state.reads.entries import open_version, stat_path
 
 
 class Slice(msgspec.Struct, frozen=True):
@@ -28,13 +29,13 @@ def open_slice(reader: Reader, part: Slice) -> FileVersion:
     """Return the version that a slice selects. Raises NotFound, IsADirectory, Pruned, and Conflict if the slice names
     another version."""
     try:
-        found = reader.open(part.path, part.revision)
+        found = reader.run_query(open_version, part.path, part.revision)
     except Pruned:
         # A multipart copy can outlast the history. That does no harm while the path still has the named version.
-        current = reader.stat(part.path)
+        current = reader.run_query(stat_path, part.path)
         if current is None or current.revision != part.version:
             raise
-        found = reader.open(part.path)
+        found = reader.run_query(open_version, part.path)
     if found is None:
         raise NotFound(f"{part.path} does not exist", outcome="not_applied")
     if part.version is not msgspec.UNSET and found.stat.revision != part.version:

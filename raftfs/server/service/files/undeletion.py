@@ -18,6 +18,7 @@ from raftfs.server.service.proposals import Proposer, request_fingerprint
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state.commands import Operation, Result, SetMetadata, Transaction, Undelete
 from raftfs.server.state.queries.gradual_deletion import DeletedName, GradualDeletion, find_gradual_deletion
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.revision_spans import effective_read_revision
@@ -49,7 +50,7 @@ async def undo_last_deletion(
     if result.stat is not None:
         return result
     revision = StoreRevision(result.revision)
-    stat = await thread.call(lambda reader: reader.stat(requested.target or requested.path, revision))
+    stat = await thread.call(lambda reader: reader.run_query(stat_path, requested.target or requested.path, revision))
     return replace(result, code=result.operations[0].code, stat=stat, operations=[])
 
 

@@ -24,6 +24,8 @@ from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Event, Reader, changes_seen_under_prefix
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.position import require_on_timeline
 
 
 class WatchRegistry:
@@ -82,7 +84,7 @@ class WatchRegistry:
             self.require_valid_credentials(watch.caller)
             if since is not None:
                 if timeline is not None:
-                    self._reader.require_revision_on_timeline(since, timeline)
+                    self._reader.run_query(require_on_timeline, since, timeline)
                 await self._read_events_coalesced(since)
             watch.revision = self._revision if since is None else since
             yield watch
@@ -136,7 +138,7 @@ class WatchRegistry:
 def _visible_events(since: int, reader: Reader) -> list[Event]:
     """Return a page of the events after a revision, except those whose changes are not yet visible to reads."""
     with reader.transaction():
-        return [event for event in reader.events(since) if event.revision <= reader.revision()]
+        return [event for event in reader.run_query(list_events, since) if event.revision <= reader.revision()]
 
 
 class Watch:

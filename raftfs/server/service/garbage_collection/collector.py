@@ -24,6 +24,8 @@ from raftfs.server.service.workers import paced
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, UploadExpire
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
+from raftfs.server.state.reads.chunks import chunks_in_slot, is_chunk_referenced
+from raftfs.server.state.reads.housekeeping import has_expired_uploads, needs_pruning
 
 _log = logging.getLogger(__name__)
 
@@ -115,7 +117,7 @@ class GarbageCollector:
             for first in range(0, len(suspects), limits.SUSPECT_CHUNKS_PER_READ):
                 batch = suspects[first : first + limits.SUSPECT_CHUNKS_PER_READ]
                 with reader.transaction():
-                    unreferenced = [digest for digest in batch if not reader.is_chunk_referenced(digest)]
+                    unreferenced = [digest for digest in batch if not reader.run_query(is_chunk_referenced, digest)]
                 self._store.report_unreferenced(unreferenced)
 
     async def _compare_slots(self, *, is_urgent: bool) -> None:
@@ -144,14 +146,16 @@ class GarbageCollector:
         with self._store.garbage.comparing([slot]):
             # This includes new chunks whose commands are not applied yet. ``collect`` finds them referenced.
             stored = self._store.digests_in_slot(slot)
-            referenced = reader.chunks_in_slot(slot)
+            referenced = reader.run_query(chunks_in_slot, slot)
             self._store.report_unreferenced(stored - referenced.keys())
         return max(len(stored), len(referenced))
 
     def _collect(self, reader: Reader, due_s: float, undecided: Set[bytes], sealed: int) -> GarbageCollectionReport:
         if not reader.verifies_pages and self._store.garbage.oldest_waiting_s() <= due_s:
             self._verify_database()  # or a corrupt page could make a chunk look unreferenced
-        report = self._store.collect(reader.is_chunk_referenced, due_s, undecided.__contains__)
+        report = self._store.collect(
+            lambda digest: reader.run_query(is_chunk_referenced, digest), due_s, undecided.__contains__
+        )
         self._advance_collected_index(sealed)
         return report
 
@@ -184,7 +188,7 @@ class RetentionEnforcer:
         return self._consensus.is_leader and self._clocks.is_safe_for_expiry and not self._cluster.state_time_ahead_ms
 
     async def expire_uploads(self) -> None:
-        while self.may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
+        while self.may_delete_by_age and self._reader.run_query(has_expired_uploads, self._clocks.time_ms()):
             await paced(self._clock.monotonic, self._proposer.propose(UploadExpire()))
 
     async def prune_history(self) -> None:
@@ -198,10 +202,10 @@ class RetentionEnforcer:
 
     async def _prune(self) -> None:
         holds_until_s = -math.inf
-        if self.may_delete_by_age and not self._reader.is_prune_due(self._clocks.time_ms()):
+        if self.may_delete_by_age and not self._reader.run_query(needs_pruning, self._clocks.time_ms()):
             await self.holds.publish(will_prune=False)
         # Checked again for each step: the clocks or the leader can change during a long run.
-        while self.may_delete_by_age and self._reader.is_prune_due(self._clocks.time_ms()):
+        while self.may_delete_by_age and self._reader.run_query(needs_pruning, self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
                 await self.holds.publish(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S

@@ -17,6 +17,7 @@ from raftfs.server.chunks.store import DIGEST_BYTES
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import undecided_chunks
+from raftfs.server.state.reads.chunks import chunks_in_slot
 
 
 class FullDiskGarbageCollector:
@@ -82,7 +83,7 @@ class FullDiskGarbageCollector:
             )
         first = payload[0]
         await self._consensus.barrier(timeout_s=self._timeout_s)
-        digests = await self._thread.call(lambda reader: b"".join(reader.chunks_in_slot(first)))
+        digests = await self._thread.call(lambda reader: b"".join(reader.run_query(chunks_in_slot, first)))
         # After the query, during which the state may have been found invalid. The peer deletes what is not listed.
         if self._consensus.rejoin_reason is not None:
             raise Unavailable(f"the state database of this member cannot be trusted: {self._consensus.rejoin_reason}")

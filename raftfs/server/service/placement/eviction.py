@@ -19,6 +19,7 @@ from raftfs.server.service.placement.eviction_rule import CONDITIONS, EvictionIn
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Placement
+from raftfs.server.state.reads.chunks import find_chunks
 
 _log = logging.getLogger(__name__)
 
@@ -177,7 +178,7 @@ class ReplicaEvictor:
 
 def _read_lengths(digests: Sequence[bytes], reader: Reader) -> dict[bytes, int]:
     """Return the lengths of those of these chunks that are referenced. The others are left to garbage collection."""
-    return {ref.digest: ref.length for _, ref in reader.find_chunks(digests)}
+    return {ref.digest: ref.length for _, ref in reader.run_query(find_chunks, digests)}
 
 
 def _split_into_pages(lengths: dict[bytes, int]) -> Iterator[list[bytes]]:

@@ -22,6 +22,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import ChunkUse, Reader
 from raftfs.server.state.commands import Placement
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.chunks import chunks_by_digest
 
 _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finished in the meantime
 _PAUSE_FACTOR: Final = 3  # after an objection, the next check waits this many times as long as the last one took
@@ -224,7 +225,7 @@ class LastReplicaCheck:
 
 
 def _read_digest_page(after: bytes, reader: Reader) -> list[bytes]:
-    return [ref.digest for ref in reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS)]
+    return [ref.digest for ref in reader.run_query(chunks_by_digest, after, limits.BACKFILL_PAGE_CHUNKS)]
 
 
 def _select_flagged(digests: Sequence[bytes], flags: bytes) -> list[bytes]:

@@ -14,6 +14,7 @@ from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.repair.scrub_pace import ScrubStep, digest_position
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.chunks import chunks_by_digest, find_chunks, is_chunk_referenced
 
 
 class ChunkScrubber:
@@ -28,7 +29,7 @@ class ChunkScrubber:
         return await self._thread.call(partial(self._find_used_slot, first=first))
 
     def _find_used_slot(self, reader: Reader, first: int) -> int:
-        following = reader.chunks_by_digest(bytes([first]), 1)
+        following = reader.run_query(chunks_by_digest, bytes([first]), 1)
         last = following[0].digest[0] if following else FOLDERS - 1
         for slot in range(first, last):
             with suppress(FileNotFoundError):
@@ -45,7 +46,7 @@ class ChunkScrubber:
             return None, ScrubStep(0, start=start, end=(after[0] + 1) / FOLDERS)
         size, absent = await self._workers.run(self._verify_files, digests)
         if absent:  # query again, because they may have been garbage-collected in the meantime
-            for seq, chunk in await self._thread.call(lambda reader: reader.find_chunks(absent)):
+            for seq, chunk in await self._thread.call(lambda reader: reader.run_query(find_chunks, absent)):
                 self._backfill.report_absent(chunk.digest, seq)
         return digests[-1], ScrubStep(size, len(digests), start, digest_position(digests[-1]))
 
@@ -77,7 +78,7 @@ class ChunkScrubber:
         """Return True if there may be more files."""
         batch = [*islice(digests, limits.SCRUB_NAMES)]
         with reader.transaction():
-            unreferenced = [digest for digest in batch if not reader.is_chunk_referenced(digest)]
+            unreferenced = [digest for digest in batch if not reader.run_query(is_chunk_referenced, digest)]
         # The scrub deletes nothing: only the collector has passed a barrier and knows the undecided chunks.
         self._store.report_unreferenced(unreferenced)
         return len(batch) == limits.SCRUB_NAMES
@@ -87,7 +88,7 @@ def _select_batch(reader: Reader, after: bytes) -> list[bytes]:
     """Return the next referenced digests in the slot of ``after``: one large chunk, or many small ones."""
     digests = []
     size = 0
-    for chunk in reader.chunks_by_digest(after, limits.SCRUB_CHUNKS):
+    for chunk in reader.run_query(chunks_by_digest, after, limits.SCRUB_CHUNKS):
         if chunk.digest[0] != after[0] or size >= limits.CHUNK_BYTES:
             break
         digests.append(chunk.digest)

@@ -23,8 +23,13 @@ from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.repair.peer_contents import PeerContentExchange, StateHashes
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state import StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse, find_content_uses
+from raftfs.server.state.reads.contents import (
+    find_missing_or_truncated_packs,
+    find_still_corrupt_contents,
+    verify_packed_contents,
+)
 from raftfs.server.state.storage.corrupt_contents import repair_corrupt_contents
 from raftfs.server.state.storage.packs import NO_PACK, CorruptContent
 
@@ -122,7 +127,7 @@ class ContentRepair:
         async with self._repair_semaphore:
             if content in self._unrepaired and self._unrepaired[content].is_lost:
                 return await self._repair_batch(await self._untrack_unless_corrupt([content]))
-            _, _, corruptions = await self._thread.call(partial(Reader.verify_packed_contents, after=content - 1))
+            _, _, corruptions = await self._thread.run_query(verify_packed_contents, after=content - 1)
             return await self._repair_batch(corruptions)
 
     # --- background work -----------------------------------------------------------------------------------------
@@ -139,7 +144,7 @@ class ContentRepair:
 
     async def run(self) -> None:
         """Repair the contents that were missing at startup, then call ``run_round`` periodically."""
-        self._suspect_packs.update([NO_PACK, *await self._thread.call(Reader.missing_or_truncated_packs)])
+        self._suspect_packs.update([NO_PACK, *await self._thread.run_query(find_missing_or_truncated_packs)])
         while self._consensus.leader_id is None:  # noqa: ASYNC110 - no member is connected yet
             await asyncio.sleep(limits.REPAIR_ROUND_S)
         await run_periodically(limits.REPAIR_ROUND_S, self.run_round, "content repair")
@@ -173,9 +178,7 @@ class ContentRepair:
 
     async def verify_and_repair_batch(self, after: int, packs: Collection[int] | None = None) -> tuple[int | None, int]:
         """Verify and repair one batch of contents. Return the last content id (None at the end) and the bytes read."""
-        last, size, corruptions = await self._housekeeping.call(
-            partial(Reader.verify_packed_contents, after=after, packs=packs)
-        )
+        last, size, corruptions = await self._housekeeping.run_query(verify_packed_contents, after=after, packs=packs)
         await self._repair_batch(corruptions)
         return last, size
 
@@ -196,7 +199,7 @@ class ContentRepair:
 
     async def _untrack_unless_corrupt(self, contents: Sequence[int]) -> list[CorruptContent]:
         """Return the errors of the contents that are still corrupt, and stop tracking deleted or readable ones."""
-        corruptions = await self._thread.call(partial(Reader.find_still_corrupt_contents, contents=contents))
+        corruptions = await self._thread.run_query(find_still_corrupt_contents, contents=contents)
         for content in set(contents).difference(one.content for one in corruptions):
             self._stop_tracking_content(content)
         return corruptions

@@ -23,6 +23,7 @@ from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.contents import read_inline_prefix
 from raftfs.server.state.storage.packs import PACKED_LENGTH_MAX, CorruptContent
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
@@ -124,7 +125,7 @@ def _read_content_prefixes(
     with reader.transaction():
         for content, length in lengths.items():
             try:
-                if (data := reader.read_inline_prefix(content, length, only_packed=only_packed)) is not None:
+                if (data := reader.run_query(read_inline_prefix, content, length, only_packed=only_packed)) is not None:
                     found[content] = data, _content_digest(content, data)
             except CorruptContent as corruption:
                 corruptions.append(corruption)

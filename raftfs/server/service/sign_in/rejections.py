@@ -19,6 +19,7 @@ from raftfs.models.sign_in import RejectedSignIn, RejectedSignInList
 from raftfs.server.service.authorization import person_id
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.sign_in.claims import Claims, identify_person, values_of
+from raftfs.server.state.reads.access import read_bindings
 
 _RPC: Final = "sign_in.rejections"
 _SECRET_CLAIMS: Final = ("_claim_sources", "nonce", "at_hash", "c_hash", "sid")
@@ -48,7 +49,11 @@ class RejectionLog:
         person = identify_person(provider, claims)
         entry.person = person_id(person)
         entry.display_name = person.name or None
-        bound = {one.claim for binding in self._context.reader.bindings(provider) for one in binding.all_conditions}
+        bound = {
+            one.claim
+            for binding in self._context.reader.run_query(read_bindings, provider)
+            for one in binding.all_conditions
+        }
         entry.claims, entry.truncated = summarize_claims(claims, bound)
         for earlier in self._authenticated:  # a pod that retries must not evict everybody else
             if (earlier.person, earlier.reason) == (entry.person, entry.reason):

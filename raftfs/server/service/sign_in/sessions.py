@@ -33,6 +33,7 @@ from raftfs.server.service.sign_in.claims import Claims, Match, identify_person,
 from raftfs.server.service.sign_in.rejections import RejectionLog
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.commands import Person, SignIn
+from raftfs.server.state.reads.access import read_bindings, read_personal_tokens
 
 if TYPE_CHECKING:
     from raftfs.server.service.sign_in.provider import IdentityProvider
@@ -145,7 +146,7 @@ class SignInService:
 
     async def _redeem(self, provider: IdentityProvider, code: AuthorizationCode | str, attempt: _Attempt) -> Claims:
         claims, access_token = await provider.redeem(code)
-        missing = match_bindings(self._reader.bindings(provider.config.name), claims).missing
+        missing = match_bindings(self._reader.run_query(read_bindings, provider.config.name), claims).missing
         if missing or not identify_person(provider.config.name, claims).name:
             try:
                 return await provider.add_userinfo(claims, access_token)
@@ -163,8 +164,12 @@ class SignInService:
     ) -> None:
         name = person_id(person)
         is_workload = request.jwt is not None
-        match = match_bindings(self._reader.bindings(person.provider), claims, is_complete=userinfo_error is None)
-        has_keys = not is_workload and bool(self._reader.personal_tokens(person, self._time_ms(), is_session=False))
+        match = match_bindings(
+            self._reader.run_query(read_bindings, person.provider), claims, is_complete=userinfo_error is None
+        )
+        has_keys = not is_workload and bool(
+            self._reader.run_query(read_personal_tokens, person, self._time_ms(), is_session=False)
+        )
         command = SignIn(
             person,
             [one.number for one in match.matched],

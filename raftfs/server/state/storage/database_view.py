@@ -20,7 +20,7 @@ from typing import Final, TypeAlias
 from raftfs.common.disk import portability
 from raftfs.errors import CorruptData
 from raftfs.limits import STATE_READER_CACHE_BYTES
-from raftfs.server.state.storage.packs import PackReader, StateConnection
+from raftfs.server.state.storage.packs import ConnectionT, PackReader
 from raftfs.server.state.storage.page_checksums import (
     INDEX_HEADER,
     PAGE_BYTES,
@@ -133,7 +133,7 @@ class DatabaseView:
         except (OSError, struct.error):
             return False
 
-    def connect(self) -> StateConnection:
+    def connect(self, kind: type[ConnectionT]) -> ConnectionT:
         """Return a connection to the view. A page that is unavailable for any reason fails a query with SQLITE_IOERR.
         Raises CorruptData for that, and HooksUnavailable."""
         with record_opened_files() as files:
@@ -141,7 +141,7 @@ class DatabaseView:
                 f"file:{os.devnull}?mode=ro&nolock=1&vfs={hookable_vfs()}",
                 uri=True,
                 isolation_level=None,
-                factory=StateConnection,
+                factory=kind,
             )
         db.packs = PackReader(self.path, self._read_at)
         try:

@@ -19,7 +19,7 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 import google_crc32c
 
@@ -257,6 +257,9 @@ class StateConnection(sqlite3.Connection):
         self.hooks = ()
         super().close()
         self.packs.close()
+
+
+ConnectionT = TypeVar("ConnectionT", bound=StateConnection)
 
 
 def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:

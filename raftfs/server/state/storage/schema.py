@@ -34,7 +34,13 @@ from raftfs.limits import (
 from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.active_format import active_format
-from raftfs.server.state.storage.packs import PackReader, StateConnection, find_packs_with_lost_tails, load_pack_rows
+from raftfs.server.state.storage.packs import (
+    ConnectionT,
+    PackReader,
+    StateConnection,
+    find_packs_with_lost_tails,
+    load_pack_rows,
+)
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier, find_verifier
 from raftfs.server.state.storage.read_hooks import (
@@ -290,7 +296,7 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
         remove_world_access(sidecar_path(path, suffix))
     with record_opened_files() as files:
         db = _open_and_validate(
-            path, "mode=rwc" if vfs is None else f"mode=rwc&vfs={vfs}", writer=True, version=version
+            StateConnection, path, "mode=rwc" if vfs is None else f"mode=rwc&vfs={vfs}", writer=True, version=version
         )
     try:
         db.verifier = PageVerifier(path, vfs)
@@ -375,7 +381,7 @@ def wal_references_lost_bytes(path: Path) -> bool:
 
 
 def _query_with_new_connection(path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
-    db = _connect(path, uri_params)
+    db = _connect(StateConnection, path, uri_params)
     try:
         return query(db)
     except SQLITE_ERRORS as error:
@@ -394,7 +400,7 @@ def _delete_wal(path: Path) -> None:
 def _verify_and_create_checksums(path: Path, sums: PageChecksums) -> None:
     """Verify a database that has no page checksums, such as a copy of another one, and create them."""
     log.warning("%s has no page checksums: checking the database and creating them", path)
-    db = _open_and_validate(path, "mode=rw", writer=True)
+    db = _open_and_validate(StateConnection, path, "mode=rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         found = find_corruption(db)
@@ -484,15 +490,20 @@ def _close_without_checkpoint(db: StateConnection, path: Path) -> None:
 def open_reader(path: Path) -> StateConnection:
     """Open an existing database read-only; it never checkpoints. Its reads are verified if this process has the writer.
     Raises DataTooNew, DataTooOld, CorruptData."""
+    return open_reader_as(StateConnection, path)
+
+
+def open_reader_as(kind: type[ConnectionT], path: Path) -> ConnectionT:
+    """Like ``open_reader``, for a subclass of the connection."""
     verifier = find_verifier(path)
     if verifier is None or verifier.vfs is None:
-        return _open_and_validate(path, "mode=ro", writer=False)
-    return _open_and_validate(path, f"mode=ro&vfs={verifier.vfs}", writer=False, verifier=verifier)
+        return _open_and_validate(kind, path, "mode=ro", writer=False)
+    return _open_and_validate(kind, path, f"mode=ro&vfs={verifier.vfs}", writer=False, verifier=verifier)
 
 
-def _connect_verified(path: Path, uri_params: str, verifier: PageVerifier) -> StateConnection:
+def _connect_verified(kind: type[ConnectionT], path: Path, uri_params: str, verifier: PageVerifier) -> ConnectionT:
     with record_opened_files() as files:
-        db = _connect(path, uri_params)
+        db = _connect(kind, path, uri_params)
         try:
             # Opens the WAL. To do so, SQLite reads page 1 from the database even while a checkpoint is writing it.
             active_format(db)
@@ -505,7 +516,7 @@ def _connect_verified(path: Path, uri_params: str, verifier: PageVerifier) -> St
     return db
 
 
-def _connect(path: Path, uri_params: str) -> StateConnection:
+def _connect(kind: type[ConnectionT], path: Path, uri_params: str) -> ConnectionT:
     try:
         db = sqlite3.connect(
             f"{path.absolute().as_uri()}?{uri_params}",
@@ -514,7 +525,7 @@ def _connect(path: Path, uri_params: str) -> StateConnection:
             timeout=_BUSY_TIMEOUT_S,
             check_same_thread=False,
             cached_statements=_STATEMENT_CACHE_SIZE,
-            factory=StateConnection,
+            factory=kind,
         )
     except SQLITE_ERRORS as error:
         raise translate_error_or_abort(path, error) from error
@@ -524,9 +535,15 @@ def _connect(path: Path, uri_params: str) -> StateConnection:
 
 
 def _open_and_validate(
-    path: Path, uri_params: str, *, writer: bool, version: int = UNDECIDED, verifier: PageVerifier | None = None
-) -> StateConnection:
-    db = _connect(path, uri_params) if verifier is None else _connect_verified(path, uri_params, verifier)
+    kind: type[ConnectionT],
+    path: Path,
+    uri_params: str,
+    *,
+    writer: bool,
+    version: int = UNDECIDED,
+    verifier: PageVerifier | None = None,
+) -> ConnectionT:
+    db = _connect(kind, path, uri_params) if verifier is None else _connect_verified(kind, path, uri_params, verifier)
     try:
         if writer:
             _configure_and_init_database(db, version)

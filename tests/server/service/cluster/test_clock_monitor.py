@@ -28,6 +28,8 @@ from raftfs.server.state.commands import (
     UploadBegin,
 )
 from raftfs.server.state.locking.leases import list_leases
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import read_deleted_entries
 from tests.support.three_services import FakeCluster, fake_cluster
 
 DAY_MS = 86_400_000
@@ -98,7 +100,7 @@ async def test_temporarily_slow_clock_does_not_set_the_state_time_back(alone: Fa
     assert (await proposer.propose(LeaseAcquire("/job", "next", 60_000))).lease is not None
     alone.clock.step_wall_clock(30 * DAY_MS)
     await run_clock_rounds(alone)
-    found = alone.leader.reader.stat("/daily", None)
+    found = alone.leader.reader.run_query(stat_path, "/daily", None)
     assert found is not None
     assert found.modified_ms == stat.modified_ms
 
@@ -128,7 +130,7 @@ async def test_expiry_resumes_once_the_clock_is_steady_after_a_step(alone: FakeC
     alone.clock.advance(limits.CLOCK_PROVED_S)
     await run_clock_rounds(alone)
     assert service.reader.run_query(load_upload, 2) is None
-    assert service.reader.deleted_entries("/", limit=10).entries == []
+    assert service.reader.run_query(read_deleted_entries, "/", limit=10).entries == []
 
 
 async def test_lease_survives_a_forward_clock_step(alone: FakeCluster) -> None:

@@ -21,6 +21,7 @@ from raftfs.server.service.cluster.format_upgrade import FormatUpgrader, choose_
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import MakeDirectory
+from raftfs.server.state.reads.position import read_cluster_identity, read_timeline_id_at
 from tests.support.three_services import FakeCluster
 
 
@@ -124,7 +125,10 @@ async def test_clusters_created_at_the_same_instant_have_different_identities(tm
         async with unformed_cluster(tmp_path / name) as trio:
             await trio.leader.format_switcher.run_round(UNDECIDED)
             found.append(
-                {(one.reader.cluster_identity(), one.reader.timeline_id_at(0)) for one in trio.services.values()}
+                {
+                    (one.reader.run_query(read_cluster_identity), one.reader.run_query(read_timeline_id_at, 0))
+                    for one in trio.services.values()
+                }
             )
     (one,), (other,) = found
     assert set(one).isdisjoint(other)

@@ -17,6 +17,7 @@ from raftfs.server.service.context import Clock
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.object_lock_records import DefaultRetention
+from raftfs.server.state.reads.access import read_tokens
 from tests.support.three_services import FakeCluster, fake_cluster
 
 APP = "reader,put,delete"
@@ -89,7 +90,7 @@ class Site:
         return c.CommitFile(path, self._written, bytes(self._written), parents=True)
 
     async def caller(self, role: str, prefix: str = "/") -> Caller:
-        name = f"token-{len(self.reader.tokens())}"
+        name = f"token-{len(self.reader.run_query(read_tokens))}"
         await self.run(None, c.TokenCreate(name, [c.Grant(role, prefix)], hash_chunk(name.encode())))
         return await self.cluster.leader.access.authenticate(digest=hash_chunk(name.encode()), timeout_s=30)
 

@@ -14,6 +14,8 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
 from raftfs.server.state.files.quota_list import UnsearchedNames, search_quota_paths
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import read_kept_usage
 from raftfs.server.state.version_tables.history_policies import find_history_policy
 from tests.server.service.directory_settings.site import APP, NO_VERSIONS, QUOTA, UNLIMITED, Site, populated_site
 from tests.support.three_services import until
@@ -65,7 +67,7 @@ async def test_versions_that_a_job_has_not_reached_count(site: Site) -> None:
         await site.run(None, *(c.CommitFile(f"/bucket/big/a/{batch}-{n}", 0, b"", parents=True) for n in range(100)))
     await site.run(None, site.write("/bucket/big/z/f"))
     await site.run(None, c.Remove("/bucket/big", recursive=True))
-    assert site.reader.kept_usage("/bucket/big/z") == (0, 0)
+    assert site.reader.run_query(read_kept_usage, "/bucket/big/z") == (0, 0)
     with pytest.raises(errors.Forbidden, match="deletes versions permanently"):
         await site.run(None, c.Rename(SCRATCH, "/bucket/big/z", parents=True))
     await site.run(None, c.Rename(SCRATCH, "/bucket/big/never-used", parents=True))
@@ -175,7 +177,7 @@ async def test_the_search_for_quotas_resumes_anywhere(site: Site, entries_max: i
     for path in quotas:
         await site.run(None, c.MakeDirectory(path, exist_ok=True))
         await site.run(None, c.SetQuota(path, files=100))
-    pending = [UnsearchedNames(site.reader.stat("/plain").inode, "/plain")]
+    pending = [UnsearchedNames(site.reader.run_query(stat_path, "/plain").inode, "/plain")]
     found = []
     while pending:
         found += site.reader.run_query(search_quota_paths, pending, entries_max)

@@ -23,6 +23,8 @@ from raftfs.server.service.caller import Caller
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import commands as c
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.history import read_locked_versions
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 from tests.server.service.directory_settings.site import APP, POLICIES, QUOTA, Site, populated_site
 from tests.support.seeds import choose_seed
@@ -99,7 +101,7 @@ class Promises:
         if not self._protected <= protected:
             return "a kept version is gone"
         self._protected = protected
-        versions, _ = self._reader.locked_versions("/locked", limit=1000)
+        versions, _ = self._reader.run_query(read_locked_versions, "/locked", limit=1000)
         locked = {(one.stat.path, one.stat.size) for one in versions}
         if not self._locked <= locked:
             return "a locked version is gone"
@@ -129,7 +131,7 @@ class Promises:
         """Yield the path and size of each current or kept version."""
         kept = "SELECT path, size FROM kept_version WHERE content IS NOT NULL"
         yield from self._reader.run_query(lambda db: db.execute(kept).fetchall())
-        for entry in self._reader.list(paths.ROOT, limit=10_000, recursive=True).entries:
+        for entry in self._reader.run_query(list_entries, paths.ROOT, limit=10_000, recursive=True).entries:
             if not entry.is_directory:
                 yield entry.path, entry.size
 

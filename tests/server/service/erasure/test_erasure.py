@@ -33,6 +33,9 @@ from raftfs.server.state.commands import (
     SwitchFormat,
     UploadAbort,
 )
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.history import list_path_history
 from raftfs.server.state.tables.patches import find_patched
 from tests.support.byte_search import files_containing
 from tests.support.three_services import GRACE_S, FakeCluster, block_puts, fake_cluster, pieces, unblock_puts, until
@@ -81,12 +84,15 @@ async def append(three: FakeCluster, data: bytes, path: str = "/f") -> int:
 async def overwrite(three: FakeCluster, at: int, data: bytes) -> int:
     parts = [Slice("/f", 0, at), data, Slice("/f", at + len(data))]
     revision = (await three.leader.composer.compose(CommitFile("/f", 0), parts, WriteOptions())).revision
-    assert three.leader.reader.run_query(find_patched, three.leader.reader.open("/f").content) is not None
+    assert (
+        three.leader.reader.run_query(find_patched, three.leader.reader.run_query(open_version, "/f").content)
+        is not None
+    )
     return revision
 
 
 async def compact_patches(three: FakeCluster) -> None:
-    await three.leader.patch_compactor.compact(three.leader.reader.open("/f").content, 30)
+    await three.leader.patch_compactor.compact(three.leader.reader.run_query(open_version, "/f").content, 30)
 
 
 Scenario = Callable[[FakeCluster], Awaitable[list[int]]]
@@ -200,7 +206,7 @@ SCENARIOS: dict[str, Scenario] = {"row": replaced(100), "pack": replaced(2000), 
 
 async def read_all_versions(three: FakeCluster, name: str) -> dict[int, bytes]:
     """Return the bytes of each version in the history of /f."""
-    page = three.services[name].reader.history("/f", limit=100)
+    page = three.services[name].reader.run_query(list_path_history, "/f", limit=100)
     return {one.stat.revision: await three.read(name, "/f", ReadOptions(revision=one.at)) for one in page.entries}
 
 
@@ -316,8 +322,10 @@ async def test_erasure_stays_pending_if_the_upload_of_a_new_chunk_is_lost(three:
             await asyncio.sleep(0)
 
     wrong = await compacted_append(three)
-    file = three.leader.reader.stat("/f")
-    await until(lambda: three.leader.reader.find_compactable_inline_bytes(file.inode, file.size - LARGE) is None)
+    file = three.leader.reader.run_query(stat_path, "/f")
+    await until(
+        lambda: three.leader.reader.run_query(find_compactable_inline_bytes, file.inode, file.size - LARGE) is None
+    )
     await forget(three, *wrong)
     aborting = asyncio.create_task(abort_uploads())
     try:
@@ -389,8 +397,10 @@ async def test_chunk_is_replaced_only_when_the_new_one_has_all_replicas(three: F
 
     await three.leader.proposer.propose(SetPlacement(0, 3, [three.names] * 256, []))
     wrong = await compacted_append(three)
-    file = three.leader.reader.stat("/f")
-    await until(lambda: three.leader.reader.find_compactable_inline_bytes(file.inode, file.size - LARGE) is None)
+    file = three.leader.reader.run_query(stat_path, "/f")
+    await until(
+        lambda: three.leader.reader.run_query(find_compactable_inline_bytes, file.inode, file.size - LARGE) is None
+    )
     await forget(three, *wrong)
     three.leader.replicas.pusher.health.silence_timeout_s = 600
     block_puts(three, "n3")

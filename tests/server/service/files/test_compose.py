@@ -18,6 +18,7 @@ from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state.commands import Append, CommitFile, MakeDirectory, SetSettings, Transaction
+from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.tables.patches import read_content
 from tests.support.stages import quick_first
 from tests.support.three_services import FakeCluster, fake_cluster, pieces
@@ -36,7 +37,7 @@ async def compose(three: FakeCluster, *parts: ComposePart, path: str = "/made", 
 
 def chunk_lengths(three: FakeCluster, path: str) -> list[int]:
     reader = three.leader.reader
-    found = reader.open(path)
+    found = reader.run_query(open_version, path)
     assert found is not None
     return [piece.length for piece in reader.run_query(read_content, found.content, 0, found.stat.size)]
 
@@ -205,7 +206,7 @@ async def test_small_file_with_ack_all_is_rejected_while_a_member_is_down(three:
         with pytest.raises(errors.Unavailable, match="n3 cannot be reached") as caught:
             await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(ack="all"))
     assert caught.value.outcome == "not_applied"
-    assert three.leader.reader.stat("/new") is None
+    assert three.leader.reader.run_query(stat_path, "/new") is None
 
 
 async def test_small_file_is_rejected_while_all_upload_slots_are_taken(three: FakeCluster) -> None:
@@ -215,4 +216,4 @@ async def test_small_file_is_rejected_while_all_upload_slots_are_taken(three: Fa
     with pytest.raises(errors.Overloaded):
         await three.leader.composer.compose(CommitFile("/new", 0), [b"abc"], WriteOptions(timeout_s=0.05))
     slots.release(limits.UPLOADS_AT_ONCE_MAX)
-    assert three.leader.reader.stat("/new") is None
+    assert three.leader.reader.run_query(stat_path, "/new") is None

@@ -12,6 +12,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import Append, ChunkRef, CommitFile, SwitchFormat
+from raftfs.server.state.reads.exports import export_subtree
 from tests.support.three_services import FakeCluster, fake_cluster
 
 DATA = os.urandom(limits.INLINE_FILE_BYTES_MAX)
@@ -33,7 +34,7 @@ async def test_the_limit_rises_with_the_format_and_a_retry_is_recognized_across_
 
 async def test_an_export_shows_it_as_a_chunk_which_a_standby_in_any_format_accepts(three: FakeCluster) -> None:
     await three.put("/f", DATA)
-    (entry,) = three.leader.reader.export("/f", limit=1, since=0).entries
+    (entry,) = three.leader.reader.run_query(export_subtree, "/f", limit=1, since=0).entries
     assert entry.chunks == (ChunkRef(hash_chunk(DATA), len(DATA)),)
     assert entry.data is None
 

@@ -17,6 +17,9 @@ from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import CommitFile, ReadHold, SetSettings, SnapshotCreate
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.history import list_path_history, read_deleted_entries
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.patches import find_patched
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.service.placed_chunks import set_placement
@@ -39,7 +42,10 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Fa
         data[at : at + 1] = new
         parts += [Slice("/f", start, at - start), new, Slice("/f", at + 1, start + CHUNK - at - 1)]
     await three.leader.composer.compose(CommitFile("/f", 0), parts, WriteOptions())
-    assert three.leader.reader.run_query(find_patched, three.leader.reader.open("/f").content) is not None
+    assert (
+        three.leader.reader.run_query(find_patched, three.leader.reader.run_query(open_version, "/f").content)
+        is not None
+    )
 
     files = three.leader.files
     first, _ = await files.export("/f", LINEAR, limit=100, cursor=None, since=None)
@@ -51,8 +57,8 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Fa
     assert await three.read("n1", "/f") == data, "its patches are looked up in several steps"
 
 
-@pytest.mark.parametrize("read", ["list", "history", "removed"])
-async def test_a_cancelled_read_frees_the_reader_thread(three: FakeCluster, read: str) -> None:
+@pytest.mark.parametrize("read", [list_entries, list_path_history, read_deleted_entries])
+async def test_a_cancelled_read_frees_the_reader_thread(three: FakeCluster, read) -> None:
     await three.put("/f", b"")
     await three.leader.files.remove("/f", kind="any", recursive=False, if_match=None, write=WriteOptions())
     started, test_ended = threading.Event(), threading.Event()
@@ -60,14 +66,16 @@ async def test_a_cancelled_read_frees_the_reader_thread(three: FakeCluster, read
     def endless(reader: Reader) -> None:
         started.set()
         while not test_ended.is_set():
-            getattr(reader, read)("/", limit=10)
+            reader.run_query(read, "/", limit=10)
 
     running = asyncio.create_task(three.leader.files.query("/", LINEAR, endless))
     try:
         await until(started.is_set)
         running.cancel()
         await three.put("/new", b"")
-        page, _ = await three.leader.files.query("/", LINEAR, lambda reader: reader.list("/", limit=10))
+        page, _ = await three.leader.files.query(
+            "/", LINEAR, lambda reader: reader.run_query(list_entries, "/", limit=10)
+        )
         assert [entry.path for entry in page.entries] == ["/new"]
     finally:
         test_ended.set()
@@ -80,7 +88,7 @@ async def test_paginated_listing_protects_its_revision_from_pruning(three: FakeC
     async def page(cursor: str | None) -> tuple[int, str | None]:
         files = three.services["n2"].files
         found, _ = await files.query(
-            "/", LINEAR, lambda reader: reader.list("/", limit=1, cursor=cursor), cursor=cursor
+            "/", LINEAR, lambda reader: reader.run_query(list_entries, "/", limit=1, cursor=cursor), cursor=cursor
         )
         return found.entries[0].size, found.next
 

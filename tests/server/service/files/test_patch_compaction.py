@@ -15,6 +15,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state.commands import CommitFile, Copy, Grant, Patch, PatchFile, SourceFile, Transaction
+from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.tables.patches import find_patched
 from tests.support.three_services import LINEAR, FakeCluster, until
 
@@ -26,7 +27,9 @@ async def overwrite(
     three: FakeCluster, data: bytearray, at: int, new: bytes, path: str = "/f", *, conditional: bool = False, **write
 ) -> int:
     """Overwrite bytes in both the file and ``data``, and return the revision."""
-    command = CommitFile(path, 0, if_match=three.leader.reader.stat(path).revision if conditional else None)
+    command = CommitFile(
+        path, 0, if_match=three.leader.reader.run_query(stat_path, path).revision if conditional else None
+    )
     parts = [Slice(path, 0, at), new, Slice(path, min(len(data), at + len(new)))]
     done = await three.leader.composer.compose(command, parts, WriteOptions(**write))
     data[at : at + len(new)] = new
@@ -34,7 +37,7 @@ async def overwrite(
 
 
 def patch_state(three: FakeCluster, path: str = "/f"):
-    return three.leader.reader.run_query(find_patched, three.leader.reader.open(path).content)
+    return three.leader.reader.run_query(find_patched, three.leader.reader.run_query(open_version, path).content)
 
 
 @pytest.fixture
@@ -62,7 +65,7 @@ async def test_conditional_overwrite_takes_one_log_entry_and_no_read_barrier(thr
 async def test_conditional_overwrite_is_applied_once_and_only_to_its_version(three: FakeCluster) -> None:
     old = BIG[:100_000]
     await three.put("/f", old)
-    command = CommitFile("/f", 0, if_match=three.leader.reader.stat("/f").revision)
+    command = CommitFile("/f", 0, if_match=three.leader.reader.run_query(stat_path, "/f").revision)
     compose = partial(three.leader.composer.compose, command)
     with pytest.raises(errors.InvalidRequest, match="outside /f"):
         await compose([b"new", Slice("/f", 3, len(old))], WriteOptions())
@@ -88,12 +91,12 @@ async def test_conditional_overwrite_requires_permission_to_read_and_write(three
 async def test_new_leader_with_an_outdated_state_decides_no_overwrite_by_it(three: FakeCluster) -> None:
     data = bytearray(BIG[:100_000])
     await three.put("/f", bytes(data))
-    outdated = three.leader.reader.stat("/f").revision
+    outdated = three.leader.reader.run_query(stat_path, "/f").revision
     three.log.slow.add("n2")
     await overwrite(three, data, 0, b"one")
     three.log.slow.clear()
     three.log.set_leader("n2")
-    assert three.leader.reader.stat("/f").revision == outdated
+    assert three.leader.reader.run_query(stat_path, "/f").revision == outdated
     command = CommitFile("/f", 0, if_match=outdated)
     with pytest.raises(errors.PreconditionFailed):
         await three.leader.composer.compose(command, [b"two", Slice("/f", 3)], WriteOptions())
@@ -127,7 +130,7 @@ async def test_accumulated_patches_are_compacted_and_only_patched_chunks_rewritt
         versions[revision] = bytes(data)
     await until(lambda: patch_state(three) is None)
     assert three.digests("n1") - chunks == {blake3(data[CHUNK : 2 * CHUNK]).digest()}
-    assert three.leader.reader.stat("/f").revision == revision
+    assert three.leader.reader.run_query(stat_path, "/f").revision == revision
     for revision, expected in versions.items():
         assert await three.read("n2", "/f", ReadOptions(revision=revision)) == expected
 
@@ -149,7 +152,9 @@ async def test_patching_continues_during_compaction_and_waits_at_the_limit(
         three.network.block(peer, "chunk.put")
     for _ in range(2):  # compaction starts after the first iteration
         patches = [Patch(2 * number, os.urandom(1)) for number in range(limits.FOLD_PATCHES_MAX - 1)]
-        file = CommitFile("/f", len(data), sources=[SourceFile("/f", three.leader.reader.stat("/f").revision)])
+        file = CommitFile(
+            "/f", len(data), sources=[SourceFile("/f", three.leader.reader.run_query(stat_path, "/f").revision)]
+        )
         await three.leader.proposer.propose(PatchFile(file, patches))
         data[: 2 * len(patches) : 2] = b"".join(patch.data for patch in patches)
         await overwrite(three, data, CHUNK, os.urandom(100), conditional=conditional)

@@ -6,7 +6,7 @@ import asyncio
 import os
 import threading
 from contextlib import AsyncExitStack, aclosing
-from functools import partial
+from operator import methodcaller
 from pathlib import Path
 
 import pytest
@@ -16,6 +16,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import ReadOptions
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import MakeDirectory, Page, Remove
+from raftfs.server.state.reads.listings import list_entries
 from tests.support.corruption import flip_bit_in_place
 from tests.support.three_services import LINEAR, STALE, FakeCluster, RecordingStore, fake_cluster, only, pieces, until
 
@@ -92,7 +93,7 @@ async def test_opening_a_missing_path_a_directory_or_an_invalid_path_fails(three
         await files.open("/d", LINEAR)
     with pytest.raises(errors.InvalidPath):
         await files.open("/d/../../etc/passwd", LINEAR)
-    page, info = await files.query("/", LINEAR, lambda reader: reader.list("/", limit=10))
+    page, info = await files.query("/", LINEAR, lambda reader: reader.run_query(list_entries, "/", limit=10))
     assert [entry.path for entry in page.entries] == ["/d"]
     assert (info.revision, info.stale, info.age_ms) == (1, False, None)
 
@@ -269,7 +270,7 @@ async def test_cursor_ahead_of_a_lagging_node_raises_unavailable(three: FakeClus
     await three.put("/c", b"x")
 
     async def list_page(name: str, read: ReadOptions, cursor: str | None) -> Page:
-        get = partial(Reader.list, path="/", limit=1, cursor=cursor)
+        get = methodcaller("run_query", list_entries, path="/", limit=1, cursor=cursor)
         return (await three.services[name].files.query("/", read, get, cursor=cursor))[0]
 
     page = await list_page("n1", LINEAR, None)

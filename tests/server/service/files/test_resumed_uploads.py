@@ -18,6 +18,7 @@ from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.uploads import UploadProgress
 from raftfs.server.state.chunks.uploads import find_upload, load_upload_chunks
 from raftfs.server.state.commands import CommitFile, Remove, Stat, Transaction, UploadPlan
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.tables.patches import read_content
 from tests.support.three_services import LINEAR, FakeCluster, pieces, until
 
@@ -46,7 +47,7 @@ async def append(three: FakeCluster, data: bytes, offset: int, **options: Any) -
 
 async def chunk_digests(three: FakeCluster, path: str) -> list[bytes]:
     reader = three.leader.reader
-    version = reader.open(path)
+    version = reader.run_query(open_version, path)
     assert version is not None
     return [piece.digest for piece in reader.run_query(read_content, version.content, 0, version.stat.size)]
 

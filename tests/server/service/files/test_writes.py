@@ -29,6 +29,7 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Stat,
 )
+from raftfs.server.state.reads.housekeeping import has_expired_uploads
 from tests.support.three_services import (
     LINEAR,
     PUTS,
@@ -142,7 +143,7 @@ async def collect_all_chunks(three: FakeCluster) -> None:
 
 async def _wait_until_aborted(three: FakeCluster) -> None:
     with closing(Reader(three.folder / "n1" / "state.db")) as reader:
-        await until(lambda: not reader.has_expired_uploads(10**14))
+        await until(lambda: not reader.run_query(has_expired_uploads, 10**14))
 
 
 async def test_a_disconnect_in_mid_body_leaves_nothing(three: FakeCluster) -> None:

@@ -13,6 +13,8 @@ from raftfs.server.service.read_holds import Claim
 from raftfs.server.state.commands import CommitFile, ReadHold, SetLifecycle, Transaction
 from raftfs.server.state.lifecycle.table import load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.service.disk_space import make_disks_full, pack_bytes, poll_free_space, set_free_space
 from tests.support.three_services import FakeCluster, fake_cluster
 
@@ -65,7 +67,7 @@ async def test_versions_are_deleted_even_if_the_reserve_is_too_low_to_expire_fil
     set_free_space(three, 2**20, "n2", "n3")
     await poll_free_space(three)
     await run_after(three, 60)
-    assert [one.until for one in three.leader.reader.history("/logs/a", limit=9).entries] == [None]
+    assert [one.until for one in three.leader.reader.run_query(list_path_history, "/logs/a", limit=9).entries] == [None]
     assert all(overdue_ms(three))
     set_free_space(three, 2**36, "n2", "n3")
     await poll_free_space(three)
@@ -86,7 +88,7 @@ async def test_new_leader_takes_over_an_overdue_pass_of_several_pages(tmp_path: 
         assert all(overdue_ms(three))
         await run_after(three, 0)
         assert (totals(three), overdue_ms(three)) == (PassTotals(files=count), [0, 0, 0])
-        assert three.leader.reader.list("/logs", limit=9).entries == []
+        assert three.leader.reader.run_query(list_entries, "/logs", limit=9).entries == []
 
 
 async def test_running_download_keeps_its_version(three: FakeCluster) -> None:

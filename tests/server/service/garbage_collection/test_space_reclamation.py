@@ -14,6 +14,8 @@ from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import ReadHold, SetSettings
+from raftfs.server.state.reads.contents import verify_packed_contents
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.service.disk_space import BIG, make_disks_full, pack_bytes, poll_free_space, set_free_space
 from tests.server.service.repair.journals import build_journal
@@ -146,7 +148,7 @@ async def test_member_without_a_reserve_evicts_its_packs_for_a_smaller_state_sna
     machine = StateMachine(tmp_path / "n3" / "state.db")
     reader = Reader(tmp_path / "n3" / "state.db")
     assert machine.applied_index == index
-    assert reader.stat("/later") is not None
-    assert reader.verify_packed_contents(0)[2] == []
+    assert reader.run_query(stat_path, "/later") is not None
+    assert reader.run_query(verify_packed_contents, 0)[2] == []
     reader.close()
     machine.close()

@@ -13,6 +13,7 @@ from raftfs import limits
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.errors import Conflict
 from raftfs.server.consensus import MemberRecord
+from raftfs.server.state.reads.chunks import chunks_in_slot
 from tests.server.service.cluster.member_changes import addresses, rejection, set_learner
 from tests.server.service.placed_chunks import data_in_half, set_placement, store_on
 from tests.support.three_services import FakeCluster, fake_cluster, until
@@ -149,7 +150,7 @@ async def test_writes_during_rebalancing_and_removal_are_not_lost(tmp_path: Path
             assert await cluster.read("n2", path) == data
         await _backfill(cluster, *cluster.names[:4])
         for slot, holders in enumerate(cluster.leader.reader.placement().slots):
-            chunks = cluster.leader.reader.chunks_in_slot(slot).keys()
+            chunks = cluster.leader.reader.run_query(chunks_in_slot, slot).keys()
             assert all(chunks <= cluster.stores[name].digests_in_slot(slot) for name in holders)
 
 

@@ -16,6 +16,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.lru import ChunkCache
 from raftfs.server.state.commands import Append, CommitFile, Copy, SetPlacement
+from raftfs.server.state.reads.chunks import chunks_by_digest
 from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, only, until
 
 BIG = os.urandom(limits.CHUNK_BYTES + 1)
@@ -43,7 +44,7 @@ def owners_of(five: FakeCluster, digest: bytes) -> frozenset[str]:
 
 
 def referenced_digests(five: FakeCluster) -> set[bytes]:
-    return {ref.digest for ref in five.leader.reader.chunks_by_digest(b"", 1000)}
+    return {ref.digest for ref in five.leader.reader.run_query(chunks_by_digest, b"", 1000)}
 
 
 @pytest_asyncio.fixture

@@ -18,6 +18,7 @@ from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
 from raftfs.server.service.cluster.placement_control import PlacementChange
 from raftfs.server.service.placement.witness import stands_in_for
 from raftfs.server.state.commands import CommitFile, Placement, Remove
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.service.cluster.member_changes import rejection
 from tests.server.service.placed_chunks import data_in_half, store_on
 from tests.support.host_resources import MIB
@@ -165,7 +166,7 @@ async def test_full_witness_rejects_only_large_files_during_an_outage(three: Fak
         await three.put("/small", os.urandom(limits.INLINE_BYTES_MAX))
         await poll(three)
     await three.leader.proposer.propose(Remove("/old"))
-    assert [entry.path for entry in three.leader.reader.list("/", limit=9).entries] == ["/small"]
+    assert [entry.path for entry in three.leader.reader.run_query(list_entries, "/", limit=9).entries] == ["/small"]
     assert (three.spaces["n3"].full, (await report(three)).outage_s) == (False, 0)
 
     three.network.down.clear()

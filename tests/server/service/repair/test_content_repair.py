@@ -18,6 +18,8 @@ from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Append, CommitFile, Copy, Envelope, Transaction, encode
+from raftfs.server.state.reads.contents import verify_packed_contents
+from raftfs.server.state.reads.entries import open_version
 from tests.server.service.repair.corrupt_packs import flip_bit, scrub_all
 from tests.server.state.table_dump import dump_rows
 from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, pieces, until
@@ -35,7 +37,7 @@ def count_corrupt_on_disk(three: FakeCluster, name: str) -> int:
     with closing(Reader(three.folder / name / "state.db")) as reader:
         count, after = 0, 0
         while after is not None:
-            after, _, corruptions = reader.verify_packed_contents(after)
+            after, _, corruptions = reader.run_query(verify_packed_contents, after)
             count += len(corruptions)
     return count
 
@@ -172,7 +174,7 @@ async def test_corrupt_patch_is_repaired_for_compaction_and_reported_if_lost(thr
 
     await patch(first)
     flip_bit(three, ["n1"], first)
-    await three.leader.patch_compactor.compact(three.leader.reader.open("/large").content, 30)
+    await three.leader.patch_compactor.compact(three.leader.reader.run_query(open_version, "/large").content, 30)
     assert await three.read("n2", "/large") == first + data[2000:]
     await patch(second)
     flip_bit(three, three.names, second)
@@ -249,8 +251,8 @@ async def test_state_snapshot_lacks_only_unrepairable_contents(three: FakeCluste
     flip_bit(three, ["n1"], FILES["/2"])
     await three.network.deliver("n2", "n1", "snapshot.open", b"")
     with closing(Reader(three.folder / "n1" / "snapshot-out" / "1.db")) as copy:
-        assert {path: copy.open(path).data for path in FILES} == FILES | {"/1": None}
-        assert len(copy.verify_packed_contents(0)[2]) == 1
+        assert {path: copy.run_query(open_version, path).data for path in FILES} == FILES | {"/1": None}
+        assert len(copy.run_query(verify_packed_contents, 0)[2]) == 1
 
 
 async def test_single_member_keeps_serving_when_a_file_is_corrupt(three: FakeCluster) -> None:

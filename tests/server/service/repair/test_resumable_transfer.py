@@ -22,6 +22,7 @@ from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.repair.state_snapshot_protocol import PieceRequest, StateSnapshotInfo
 from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.service.repair.journals import build_journal
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
@@ -102,7 +103,7 @@ def assert_is_installed(data_dir: Path) -> None:
     for _ in range(2):  # the first start must not change a page without its checksum
         StateMachine(data_dir / "state.db", verify_reads=False).close()
     with closing(Reader(data_dir / "state.db")) as reader:
-        assert reader.stat("/f") is not None
+        assert reader.run_query(stat_path, "/f") is not None
 
 
 async def test_transfer_resumes_after_a_lost_connection_and_reports_its_progress(three: FakeCluster) -> None:

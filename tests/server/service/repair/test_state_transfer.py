@@ -19,6 +19,7 @@ from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.state import Reader, StateMachine, copy_database, verify_database_copy
 from raftfs.server.state.commands import Envelope, MakeDirectory, encode
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.service.repair.journals import build_journal
 
 LOCAL_INDEX, SNAPSHOT_INDEX = 5, 40
@@ -68,7 +69,7 @@ def check_installed(data_dir: Path) -> None:
     )
     state.close()
     reader = Reader(data_dir / "state.db")
-    assert all(reader.stat(f"/d{index}") is not None for index in range(1, SNAPSHOT_INDEX + 1))
+    assert all(reader.run_query(stat_path, f"/d{index}") is not None for index in range(1, SNAPSHOT_INDEX + 1))
     reader.close()
     assert not (data_dir / "snapshot").exists()
 

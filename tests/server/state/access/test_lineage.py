@@ -15,6 +15,7 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import digest_grants, find_token
 from raftfs.server.state.commands import Code
+from raftfs.server.state.reads.access import read_bindings, read_shares, read_tokens
 from tests.server.state.driver import Driver, open_test_machine
 
 HOUR_MS = 3_600_000
@@ -66,14 +67,18 @@ class Store(Driver):
         return found
 
     def sign_in(self, person: c.Person, *names: str, **fields: Any) -> c.Token:
-        numbers = [one.number for one in self.reader.bindings() if one.name in names]
+        numbers = [one.number for one in self.reader.run_query(read_bindings) if one.name in names]
         return self.create(c.SignIn(person, numbers, next(_digests), **fields))
 
     def works(self, one: c.Token) -> bool:
         return self.code(c.CommitFile("/team/f", 0, b""), one) < Code.NOT_FOUND
 
     def names(self) -> set[str]:
-        found = [*self.reader.tokens(), *self.reader.shares(self.now_ms), *self.reader.bindings()]
+        found = [
+            *self.reader.run_query(read_tokens),
+            *self.reader.run_query(read_shares, self.now_ms),
+            *self.reader.run_query(read_bindings),
+        ]
         return {one.name for one in found}
 
 
@@ -242,7 +247,7 @@ def test_dependent_key_cannot_escape(store: Store) -> None:
 def test_shares_of_a_temporary_key_expire_with_it_and_belong_to_its_parent(store: Store) -> None:
     key = store.create(temporary("session"), store.create(token("parent")))
     store.must(link("link"), key)
-    assert [one.expires_at_ms for one in store.reader.shares(store.now_ms)] == [key.expires_at_ms]
+    assert [one.expires_at_ms for one in store.reader.run_query(read_shares, store.now_ms)] == [key.expires_at_ms]
     store.must(c.TokenRevoke("parent", shares=True))
     assert store.names() == set()
 

@@ -14,6 +14,7 @@ from raftfs.server.state import Claim, StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token, is_token_valid
 from raftfs.server.state.commands import Code
+from raftfs.server.state.reads.access import read_bindings, read_personal_tokens, read_shares, read_tokens
 from tests.server.state.driver import Driver, open_test_machine
 
 HOUR_MS = 3_600_000
@@ -45,7 +46,7 @@ class Store(Driver):
         self.must(c.SetBinding(name, "company", "groups", name, grants(*texts), replace=True))
 
     def numbers(self, *names: str) -> list[int]:
-        return [one.number for one in self.reader.bindings() if one.name in names]
+        return [one.number for one in self.reader.run_query(read_bindings) if one.name in names]
 
     def sign_in(self, person: c.Person, *names: str, **fields: Any) -> c.Token:
         return self.create(c.SignIn(person, self.numbers(*names), next(_digests), **fields))
@@ -84,7 +85,7 @@ def test_session_has_the_sum_of_its_bindings_and_expires(store: Store) -> None:
     assert (session.person, session.grants) == (EDITOR, grants("reader:/shared", "writer:/team"))
     short = store.sign_in(EDITOR, "staff", "admins", expires_ms=HOUR_MS)
     assert short.grants == grants("admin:/")
-    assert store.reader.tokens() == []
+    assert store.reader.run_query(read_tokens) == []
     store.now_ms += HOUR_MS
     assert store.works(session, short) == [True, False]
     store.now_ms += 7 * HOUR_MS
@@ -256,10 +257,10 @@ def test_revoking_a_person_can_include_their_shares_and_tokens(store: Store) -> 
     assert store.works(session, key, child, grandchild, other) == [False, False, True, True, True]
     store.assert_rejected(c.RevokePerson("company", "1"), Code.NOT_FOUND)
     store.must(c.RevokePerson("company", "1", shares=True))
-    assert [one.name for one in store.reader.shares(store.now_ms)] == ["c", "d"]
+    assert [one.name for one in store.reader.run_query(read_shares, store.now_ms)] == ["c", "d"]
     store.must(c.RevokePerson("company", "1", shares=True, created_tokens=True))
     assert store.works(child, grandchild, other) == [False, False, True]
-    assert [one.name for one in store.reader.shares(store.now_ms)] == ["c"]
+    assert [one.name for one in store.reader.run_query(read_shares, store.now_ms)] == ["c"]
 
 
 def test_share_outlasts_the_sign_in_but_not_a_key_s_own_lifetime(store: Store) -> None:
@@ -267,7 +268,11 @@ def test_share_outlasts_the_sign_in_but_not_a_key_s_own_lifetime(store: Store) -
     key, limited = store.key(session, "key"), store.key(session, "limited", expires_ms=9 * DAY_MS)
     for token in (session, key, limited):
         store.must(c.ShareCreate(token.name, "/team/f", next(_digests)), token)
-    assert [one.expires_at_ms for one in store.reader.shares(0)] == [None, None, limited.created_ms + 9 * DAY_MS]
+    assert [one.expires_at_ms for one in store.reader.run_query(read_shares, 0)] == [
+        None,
+        None,
+        limited.created_ms + 9 * DAY_MS,
+    ]
 
 
 def test_sessions_of_a_person_share_their_leases_and_their_fair_share(store: Store) -> None:
@@ -297,8 +302,12 @@ def test_format_4_has_no_bindings_and_keeps_its_tokens_at_the_switch(tmp_path: P
     with Store(tmp_path / "state.db", partial(StateMachine, version=4)) as store:
         token = store.create(c.TokenCreate("t", grants("admin:/"), next(_digests)))
         store.assert_rejected(c.SetBinding("b", "company", "groups", "g", grants("reader:/")), Code.INVALID)
-        assert store.reader.bindings() == store.reader.personal_tokens(None, 0, is_session=True) == []
+        assert (
+            store.reader.run_query(read_bindings)
+            == store.reader.run_query(read_personal_tokens, None, 0, is_session=True)
+            == []
+        )
         store.must(c.SwitchFormat(4, 5))
         store.bind("staff", "writer:/")
         assert store.works(token, store.sign_in(EDITOR, "staff")) == [True, True]
-        assert store.reader.tokens() == [token]
+        assert store.reader.run_query(read_tokens) == [token]

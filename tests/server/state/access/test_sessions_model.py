@@ -11,6 +11,7 @@ import pytest
 from raftfs.common import paths
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import find_token
+from raftfs.server.state.reads.access import read_bindings, read_personal_tokens
 from raftfs.server.state.rules import ROLES
 from tests.server.state.driver import CheckedDriver
 
@@ -94,7 +95,7 @@ def test_valid_tokens_and_their_permissions_match_the_model(tmp_path: Path, seed
                 driver.do(c.RevokePerson("p", subject))
                 model.tokens = {key: one for key, one in model.tokens.items() if one.subject != subject}
             elif draw < 0.4 or not model.tokens:
-                matched = [one for one in driver.reader.bindings() if rng.random() < 0.8]
+                matched = [one for one in driver.reader.run_query(read_bindings) if rng.random() < 0.8]
                 driver.do(c.SignIn(c.Person("p", subject), [one.number for one in matched], digest))
                 model.sign_in(subject, {one.name for one in matched}, digest, now_ms)
             else:
@@ -103,7 +104,9 @@ def test_valid_tokens_and_their_permissions_match_the_model(tmp_path: Path, seed
                 driver.do(command, token=driver.reader.run_query(find_token, digest=caller_digest).id)
                 if caller.is_session:
                     model.add_key(digest, caller.subject, grants, caller.bindings, caller.signed_in_ms)
-            sessions, keys = (driver.reader.personal_tokens(None, now_ms, is_session=kind) for kind in (True, False))
+            sessions, keys = (
+                driver.reader.run_query(read_personal_tokens, None, now_ms, is_session=kind) for kind in (True, False)
+            )
             assert {one.digest: (one.person.subject, permissions(one.grants)) for one in (*sessions, *keys)} == {
                 digest: (one.subject, permissions(one.grants)) for digest, one in model.tokens.items()
             }

@@ -23,6 +23,7 @@ from raftfs.server.state.commands import (
     SwitchFormat,
     encode,
 )
+from raftfs.server.state.reads.access import is_share_valid, read_public_shares, read_share, read_shares
 from tests.server.state.driver import Driver, open_test_machine
 
 DIGEST, OTHER = b"d" * 32, b"o" * 32
@@ -31,13 +32,13 @@ LINK = ShareCreate("s", "/a/f", DIGEST, expires_ms=60_000, creator="ci")
 
 def _create(driver: Driver, command: ShareCreate) -> Share:
     assert driver.do(command).code is Code.CREATED
-    found = driver.reader.share(name=command.name)
+    found = driver.reader.run_query(read_share, name=command.name)
     assert found is not None
     return found
 
 
 def _is_public(driver: Driver, path: str) -> bool:
-    return bool(driver.reader.public_shares(path, driver.now_ms))
+    return bool(driver.reader.run_query(read_public_shares, path, driver.now_ms))
 
 
 @pytest.fixture(autouse=True)
@@ -48,7 +49,7 @@ def files(driver: Driver) -> None:
 
 def test_a_link_is_found_by_its_digest_until_it_is_revoked(driver: Driver) -> None:
     share = _create(driver, LINK)
-    assert driver.reader.share(digest=DIGEST) == share
+    assert driver.reader.run_query(read_share, digest=DIGEST) == share
     assert (share.path, share.creator, share.created_ms, share.expires_at_ms) == (
         "/a/f",
         "ci",
@@ -56,20 +57,20 @@ def test_a_link_is_found_by_its_digest_until_it_is_revoked(driver: Driver) -> No
         driver.now_ms + 60_000,
     )
     assert driver.do(LINK).code is Code.OK
-    assert driver.reader.is_share_valid(share, driver.now_ms)
-    assert not driver.reader.is_share_valid(share, driver.now_ms + 60_000)
+    assert driver.reader.run_query(is_share_valid, share, driver.now_ms)
+    assert not driver.reader.run_query(is_share_valid, share, driver.now_ms + 60_000)
     assert not _is_public(driver, "/a/f")
     driver.do(ShareRevoke("s"))
-    assert driver.reader.share(digest=DIGEST) is None
+    assert driver.reader.run_query(read_share, digest=DIGEST) is None
     assert _create(driver, LINK).id > share.id
-    assert not driver.reader.is_share_valid(share, driver.now_ms)
+    assert not driver.reader.run_query(is_share_valid, share, driver.now_ms)
 
 
 def test_share_survives_a_restart_and_the_removal_of_its_file(driver: Driver) -> None:
     share = _create(driver, LINK)
     driver.do(Remove("/a/f"))
     driver.reopen()
-    assert driver.reader.shares(driver.now_ms) == [share]
+    assert driver.reader.run_query(read_shares, driver.now_ms) == [share]
 
 
 def test_public_share_covers_its_path_and_everything_below(driver: Driver) -> None:
@@ -84,7 +85,7 @@ def test_public_share_covers_its_path_and_everything_below(driver: Driver) -> No
     ]
     assert driver.do(ShareCreate("b", "/a/b")).code is Code.OK
     replaced = _create(driver, ShareCreate("b", "/a/b", expires_ms=10))
-    assert driver.reader.shares(driver.now_ms) == [replaced]
+    assert driver.reader.run_query(read_shares, driver.now_ms) == [replaced]
     driver.now_ms += 20
     assert not _is_public(driver, "/a/b")
     _create(driver, ShareCreate("root", "/"))
@@ -99,7 +100,7 @@ def test_a_share_of_one_version_ends_with_that_version(driver: Driver) -> None:
     assert _is_public(driver, "/a/f"), "the contents are the same"
     driver.put("/a/f", b"2")
     assert not _is_public(driver, "/a/f")
-    assert driver.reader.shares(driver.now_ms) == []
+    assert driver.reader.run_query(read_shares, driver.now_ms) == []
     _create(driver, ShareCreate("f", "/a/f", revision=driver.stat("/a/f").revision))
     driver.do(Remove("/a/f"))
     driver.do(MakeDirectory("/a/f"))
@@ -131,7 +132,7 @@ def test_a_share_of_one_version_ends_with_that_version(driver: Driver) -> None:
 def test_invalid_or_conflicting_share_commands_are_rejected(driver: Driver, command: Command, code: Code) -> None:
     share = _create(driver, LINK)
     driver.assert_rejected(command, code)
-    assert driver.reader.shares(driver.now_ms) == [share]
+    assert driver.reader.run_query(read_shares, driver.now_ms) == [share]
 
 
 def test_full_table_accepts_new_shares_once_old_ones_expire(tmp_path: Path) -> None:
@@ -149,7 +150,7 @@ def test_share_keeps_its_lifetime_when_the_clock_is_set_back(driver: Driver) -> 
     driver.now_ms += 1_000_000
     _create(driver, LINK)
     driver.do(SetClock(5_000))
-    share = driver.reader.share(name="s")
+    share = driver.reader.run_query(read_share, name="s")
     assert share is not None
     assert (share.created_ms, share.expires_at_ms) == (5_000, 65_000)
 
@@ -164,8 +165,8 @@ def test_shares_require_format_4(tmp_path: Path) -> None:
     with Driver(tmp_path / "old.db", open_with_format_3) as driver:
         driver.put("/a/f", b"1", parents=True)
         assert apply(LINK) is Code.INVALID
-        assert driver.reader.shares(0) == []
-        assert driver.reader.share(digest=DIGEST) is None
+        assert driver.reader.run_query(read_shares, 0) == []
+        assert driver.reader.run_query(read_share, digest=DIGEST) is None
         assert not _is_public(driver, "/a/f")
         assert apply(SwitchFormat(3, 4)) is Code.OK
         assert apply(LINK) is Code.CREATED
@@ -179,12 +180,12 @@ def test_a_share_without_listing_is_never_replaced_by_one_that_lists(driver: Dri
     assert driver.do(ShareCreate("a", "/a")).code is Code.ALREADY_EXISTS
     assert driver.do(ShareCreate("s", "/a", DIGEST, lists=False)).code is Code.INVALID
     driver.reopen()
-    assert (driver.reader.shares(driver.now_ms), share.lists) == ([share], False)
+    assert (driver.reader.run_query(read_shares, driver.now_ms), share.lists) == ([share], False)
 
 
 def test_a_policy_replaces_the_shares_of_its_bucket_entirely_or_not_at_all(driver: Driver) -> None:
     def names() -> set[str]:
-        return {share.name for share in driver.reader.shares(driver.now_ms)}
+        return {share.name for share in driver.reader.run_query(read_shares, driver.now_ms)}
 
     kept = [ShareCreate("acl", "/a"), ShareCreate("dash", "/a-"), ShareCreate("zero", "/a0"), LINK]
     for path in ("/a-", "/a0"):

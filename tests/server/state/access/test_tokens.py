@@ -7,6 +7,8 @@ import pytest
 from raftfs import limits
 from raftfs.server.state.access.tokens import find_token, is_token_valid
 from raftfs.server.state.commands import Code, Command, Grant, MakeDirectory, Remove, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.reads.access import read_tokens
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.state.driver import Driver
 
 DIGEST = bytes(range(32))
@@ -31,7 +33,7 @@ def test_a_token_is_found_by_its_digest_and_by_its_name(driver: Driver) -> None:
 def test_certificates_have_no_digest(driver: Driver) -> None:
     for name in ("alice", "bob"):
         assert _create(driver, TokenCreate(name, WRITER)).digest is None
-    assert [token.name for token in driver.reader.tokens()] == ["alice", "bob"]
+    assert [token.name for token in driver.reader.run_query(read_tokens)] == ["alice", "bob"]
 
 
 def test_revoked_token_is_rejected_from_the_next_command_on(driver: Driver) -> None:
@@ -40,7 +42,7 @@ def test_revoked_token_is_rejected_from_the_next_command_on(driver: Driver) -> N
     assert driver.do(TokenRevoke("ci")).code is Code.OK
     rejected = driver.do(MakeDirectory("/b"), token=token.id)
     assert rejected.code is Code.NOT_ALLOWED
-    assert driver.reader.stat("/b") is None
+    assert driver.reader.run_query(stat_path, "/b") is None
     assert not driver.reader.run_query(is_token_valid, token.id, 0)
 
 
@@ -69,19 +71,19 @@ def test_rejection_for_an_invalid_token_is_not_stored_under_the_idempotency_key(
 
 def test_token_expires_by_the_clock_of_the_state(driver: Driver) -> None:
     driver.do(TokenCreate("ci", WRITER, DIGEST, expires_ms=1_000), at_ms=10_000)
-    (token,) = driver.reader.tokens()
+    (token,) = driver.reader.run_query(read_tokens)
     assert token.expires_at_ms == 11_000
     assert driver.do(MakeDirectory("/a"), token=token.id, at_ms=10_999).code is Code.CREATED
     assert driver.do(MakeDirectory("/b"), token=token.id, at_ms=11_000).code is Code.NOT_ALLOWED
     # Its name and digest are then free, and it is deleted when another token is created.
     driver.do(TokenCreate("other", WRITER, DIGEST), at_ms=11_001)
-    assert [one.name for one in driver.reader.tokens()] == ["other"]
+    assert [one.name for one in driver.reader.run_query(read_tokens)] == ["other"]
 
 
 def test_creating_an_identical_token_changes_nothing(driver: Driver) -> None:
     token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
     assert driver.do(TokenCreate("ci", WRITER, DIGEST)).code is Code.OK
-    assert driver.reader.tokens() == [token]
+    assert driver.reader.run_query(read_tokens) == [token]
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,8 @@ from raftfs.server.state.commands import (
     UploadPlan,
     UploadState,
 )
+from raftfs.server.state.reads.chunks import chunks_by_digest, chunks_in_sequence_order, is_chunk_referenced
+from raftfs.server.state.reads.housekeeping import has_expired_uploads
 from tests.server.state.driver import Driver, chunk
 
 
@@ -87,9 +89,9 @@ def test_abort_drops_the_chunk_references(driver: Driver) -> None:
     driver.do(UploadChunk(other.id, 0, chunk(2)))
     assert driver.do(UploadAbort(upload.id)).code is Code.OK
     assert driver.reader.run_query(load_upload, upload.id) is None
-    assert driver.reader.chunks_by_digest(b"", 10) == [chunk(2)]
-    assert not driver.reader.is_chunk_referenced(chunk(1).digest)
-    assert driver.reader.is_chunk_referenced(chunk(2).digest)
+    assert driver.reader.run_query(chunks_by_digest, b"", 10) == [chunk(2)]
+    assert not driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
+    assert driver.reader.run_query(is_chunk_referenced, chunk(2).digest)
     driver.assert_rejected(UploadAbort(upload.id), Code.UPLOAD_NOT_FOUND)
 
 
@@ -98,14 +100,14 @@ def test_expiry_counts_from_the_last_chunk(driver: Driver) -> None:
     result = driver.do(UploadChunk(upload.id, 0, chunk(1)), at_ms=10_900)
     assert result.upload is not None
     assert result.upload.expires_at_ms == 11_900
-    assert not driver.reader.has_expired_uploads(11_899)
-    assert driver.reader.has_expired_uploads(11_900)
+    assert not driver.reader.run_query(has_expired_uploads, 11_899)
+    assert driver.reader.run_query(has_expired_uploads, 11_900)
     driver.do(UploadExpire(), at_ms=11_899)
     assert driver.reader.run_query(load_upload, upload.id) is not None
     driver.do(UploadExpire(), at_ms=11_900)
     assert driver.reader.run_query(load_upload, upload.id) is None
-    assert not driver.reader.is_chunk_referenced(chunk(1).digest)
-    assert not driver.reader.has_expired_uploads(2**53)
+    assert not driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
+    assert not driver.reader.run_query(has_expired_uploads, 2**53)
 
 
 def test_expire_deletes_only_expired_uploads(driver: Driver) -> None:
@@ -120,14 +122,14 @@ def test_each_newly_referenced_chunk_gets_one_sequence_number(driver: Driver) ->
     upload = start_upload(driver)
     for position, number in enumerate((3, 1, 3, 2)):
         driver.do(UploadChunk(upload.id, 100 * position, chunk(number)))
-    assert driver.reader.chunks_in_sequence_order(0, 10) == [(1, chunk(3)), (2, chunk(1)), (3, chunk(2))]
-    assert driver.reader.chunks_in_sequence_order(1, 1) == [(2, chunk(1))]
-    assert driver.reader.chunks_in_sequence_order(3, 10) == []
-    assert driver.reader.chunks_by_digest(chunk(1).digest, 1) == [chunk(2)]
+    assert driver.reader.run_query(chunks_in_sequence_order, 0, 10) == [(1, chunk(3)), (2, chunk(1)), (3, chunk(2))]
+    assert driver.reader.run_query(chunks_in_sequence_order, 1, 1) == [(2, chunk(1))]
+    assert driver.reader.run_query(chunks_in_sequence_order, 3, 10) == []
+    assert driver.reader.run_query(chunks_by_digest, chunk(1).digest, 1) == [chunk(2)]
     driver.do(UploadAbort(upload.id))
     again = start_upload(driver)
     driver.do(UploadChunk(again.id, 0, chunk(3)))
-    assert driver.reader.chunks_in_sequence_order(0, 10) == [(4, chunk(3))], "held anew, numbered anew"
+    assert driver.reader.run_query(chunks_in_sequence_order, 0, 10) == [(4, chunk(3))], "held anew, numbered anew"
 
 
 def test_history_keeps_its_chunks(driver: Driver) -> None:
@@ -137,7 +139,7 @@ def test_history_keeps_its_chunks(driver: Driver) -> None:
     revision = driver.machine.revision
     driver.put("/f", b"inline now")
     driver.do(Remove("/f"))
-    assert driver.reader.is_chunk_referenced(chunk(1).digest)
+    assert driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
     assert driver.read("/f", revision) == [chunk(1)]
 
 
@@ -189,7 +191,9 @@ def test_longer_chunk_replaces_the_last_pieces_of_an_upload(driver: Driver) -> N
     assert grown.upload.offset == 301
     assert driver.reader.run_query(load_upload_chunks, upload.id, 0) == [(0, chunk(1)), (100, chunk(9, 201))]
     assert driver.reader.run_query(load_upload_chunks, upload.id, 1) == [(100, chunk(9, 201))]
-    assert driver.reader.chunks_by_digest(b"", 10) == [chunk(1), chunk(9, 201)], "what was replaced is held no more"
+    assert driver.reader.run_query(chunks_by_digest, b"", 10) == [chunk(1), chunk(9, 201)], (
+        "what was replaced is held no more"
+    )
     assert driver.do(UploadChunk(upload.id, 100, chunk(9, 201))).code is Code.OK
     driver.do(CommitFile("/f", 301, upload=upload.id))
     assert driver.read("/f") == [chunk(1), chunk(9, 201)]

@@ -13,6 +13,8 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
+from raftfs.server.state.reads.chunks import is_chunk_referenced
+from raftfs.server.state.reads.entries import open_version
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
 
@@ -34,7 +36,7 @@ def upload(driver: Driver, *chunks: c.ChunkRef) -> int:
 def test_only_the_forgotten_end_of_a_content_is_truncated(driver: Driver) -> None:
     must(driver, c.CommitFile("/f", 100, upload=upload(driver, chunk(1))))
     appended = must(driver, c.Append("/f", 500, upload=upload(driver, *[chunk(2)] * 5))).revision
-    content = driver.reader.open("/f").content
+    content = driver.reader.run_query(open_version, "/f").content
     truncate = c.TruncateContent(content, 100)
     driver.assert_rejected(truncate, Code.NOT_FOUND)
 
@@ -46,18 +48,18 @@ def test_only_the_forgotten_end_of_a_content_is_truncated(driver: Driver) -> Non
     assert [must(driver, truncate).pruned for _ in range(2)] == [1, 0]
     assert driver.reader.run_query(find_unreachable_content_tails, batch) == {}
     assert driver.read("/f") == [chunk(1)]
-    assert not driver.reader.is_chunk_referenced(chunk(2).digest)
+    assert not driver.reader.run_query(is_chunk_referenced, chunk(2).digest)
 
 
 def test_chunk_is_replaced_only_by_one_of_the_same_length(driver: Driver) -> None:
     must(driver, c.CommitFile("/f", 200, upload=upload(driver, chunk(1), chunk(2))))
-    content = driver.reader.open("/f").content
+    content = driver.reader.run_query(open_version, "/f").content
     driver.assert_rejected(c.ReplaceChunk(content, 1, upload(driver, chunk(3))), Code.NOT_FOUND)
     driver.do(c.ReplaceChunk(content, 0, upload(driver, chunk(4, 99))))
     assert driver.read("/f") == [chunk(1), chunk(2)]
     must(driver, c.ReplaceChunk(content, 0, upload(driver, chunk(3))))
     assert driver.read("/f") == [chunk(3), chunk(2)]
-    assert not driver.reader.is_chunk_referenced(chunk(1).digest)
+    assert not driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
 
 
 @pytest.mark.parametrize("age_ms", [0, DAY_MS // 2, 2 * DAY_MS], ids=["recent", "passed by pruning", "only kept"])

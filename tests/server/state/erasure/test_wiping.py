@@ -16,6 +16,7 @@ from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.fault_injection.simulation.checks.tables import check_tables
 from raftfs.server.state import Reader, StateMachine, verify_offline_database
 from raftfs.server.state.commands import Forget, Prune, SetSettings
+from raftfs.server.state.reads.entries import open_version, stat_path
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.wiping import wipe_deleted_data
@@ -54,7 +55,7 @@ def write_and_forget(driver: Driver, sizes: list[int], count: int = 300) -> dict
 def assert_intact(path: Path, live: dict[str, bytes]) -> None:
     assert verify_offline_database(path) is not None
     with closing(StateMachine(path)), closing(Reader(path)) as reader:
-        assert {name: reader.open(name).data for name in live} == live
+        assert {name: reader.run_query(open_version, name).data for name in live} == live
         check_tables(reader)
 
 
@@ -106,12 +107,12 @@ def test_wipe_waits_for_a_reader_of_the_old_state(driver: Driver) -> None:
     revision = driver.put("/f", SECRET).revision
     driver.do(SetSettings({"history_age_s": 0}))
     with driver.reader.transaction():
-        assert driver.reader.stat("/f") is not None
+        assert driver.reader.run_query(stat_path, "/f") is not None
         driver.do(Forget("/f", [revision]))
         driver.do(Prune())
         steps = wipe_deleted_data(driver.machine)
         assert [next(steps) for _ in range(3)] == [False] * 3
-        assert driver.reader.open("/f").data == SECRET
+        assert driver.reader.run_query(open_version, "/f").data == SECRET
     assert all(steps)
     assert files_with_secret(driver.path.parent) == set()
 

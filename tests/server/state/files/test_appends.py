@@ -18,6 +18,9 @@ from raftfs.server.state.commands import (
     UploadChunk,
 )
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.chunks import chunks_in_sequence_order
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
+from raftfs.server.state.reads.exports import export_subtree
 from tests.server.state.driver import Driver, chunk
 
 
@@ -131,7 +134,7 @@ def sealed(driver: Driver) -> Driver:
     """A file of 3, 6 and 9 bytes at revisions 1, 2 and 3, whose first 6 bytes are compacted into a chunk."""
     for data in (b"abc", b"def", b"ghi"):
         append(driver, "/f", data)
-    found = driver.reader.find_compactable_inline_bytes(driver.stat("/f").inode, 6)
+    found = driver.reader.run_query(find_compactable_inline_bytes, driver.stat("/f").inode, 6)
     assert found is not None
     assert found.data == b"abcdef"
     before = driver.observable_state()
@@ -144,8 +147,8 @@ def test_compaction_replaces_inline_bytes_with_a_chunk(sealed: Driver) -> None:
     whole = ref_of(b"abcdef")
     assert sealed.read("/f") == [whole, b"ghi"]
     assert sealed.read("/f", 1) == [ChunkRef(whole.digest, 3)]
-    assert sealed.reader.chunks_in_sequence_order(0, 10) == [(1, whole)]
-    assert sealed.reader.find_compactable_inline_bytes(sealed.stat("/f").inode, 6) is None
+    assert sealed.reader.run_query(chunks_in_sequence_order, 0, 10) == [(1, whole)]
+    assert sealed.reader.run_query(find_compactable_inline_bytes, sealed.stat("/f").inode, 6) is None
     append(sealed, "/f", b"j")
     assert sealed.read("/f") == [whole, b"ghij"]
 
@@ -162,7 +165,7 @@ def test_prefix_of_a_chunk_is_exported_without_a_digest(sealed: Driver) -> None:
     sealed.do(Copy("/f", "/copy"))
     chunks = {}
     for revision in (1, 2, 3):
-        (entry,) = sealed.reader.export("/f", limit=10, revision=revision, since=0).entries
+        (entry,) = sealed.reader.run_query(export_subtree, "/f", limit=10, revision=revision, since=0).entries
         chunks[revision] = entry.chunks
         assert entry.data is None
     assert chunks == {

@@ -10,6 +10,7 @@ from raftfs import limits
 from raftfs.common.disk.file_attributes import EXECUTABLE, SYMLINK_TYPE, modification_ms
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Append, Code, CommitFile, Patch, PatchFile, SetMetadata, SourceFile
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.state.driver import Driver
 
 OWNER = {"uid": "1000", "gid": "100"}
@@ -19,7 +20,7 @@ PRIVATE = OWNER | {"mode": "0100600"}
 def write(driver: Driver, metadata: dict[str, str], content_type: str = "text/plain") -> dict[str, str]:
     result = driver.do(CommitFile("/f", 1, b"x", content_type=content_type, metadata=metadata))
     assert result.stat is not None, result.detail
-    assert driver.reader.stat("/f").metadata == result.stat.metadata
+    assert driver.reader.run_query(stat_path, "/f").metadata == result.stat.metadata
     return result.stat.metadata
 
 
@@ -59,9 +60,9 @@ def test_symlinks_and_regular_files_do_not_inherit_each_others_mode(driver: Driv
 
 def test_a_patched_file_keeps_its_owner(driver: Driver) -> None:
     write(driver, PRIVATE | {"mtime": "5"})
-    file = CommitFile("/f", 1, sources=[SourceFile("/f", driver.reader.stat("/f").revision)])
+    file = CommitFile("/f", 1, sources=[SourceFile("/f", driver.reader.run_query(stat_path, "/f").revision)])
     assert driver.do(PatchFile(file, [Patch(0, b"y")])).code is Code.REPLACED
-    assert driver.reader.stat("/f").metadata == PRIVATE
+    assert driver.reader.run_query(stat_path, "/f").metadata == PRIVATE
 
 
 def test_append_drops_attributes_that_describe_the_old_contents(driver: Driver) -> None:
@@ -69,7 +70,7 @@ def test_append_drops_attributes_that_describe_the_old_contents(driver: Driver) 
     write(driver, OWNER | outdated | {"mode": "0104750", "note": "n", "mc-attrs": "gid:0/mode:33188/mtime:5#1/uid:0"})
     driver.do(Append("/f", 1, b"y"))
     retained = {"mode": "0100750", "note": "n", "mc-attrs": "gid:0/mode:33188/uid:0"}
-    assert driver.reader.stat("/f").metadata == OWNER | retained
+    assert driver.reader.run_query(stat_path, "/f").metadata == OWNER | retained
 
 
 def test_write_is_rejected_if_inherited_attributes_exceed_the_metadata_limit(driver: Driver) -> None:
@@ -78,7 +79,7 @@ def test_write_is_rejected_if_inherited_attributes_exceed_the_metadata_limit(dri
     result = driver.do(CommitFile("/f", 1, b"y", metadata=full))
     assert result.code is Code.INVALID
     assert "mode, owner and group" in result.detail
-    assert driver.reader.stat("/f").metadata == PRIVATE
+    assert driver.reader.run_query(stat_path, "/f").metadata == PRIVATE
 
 
 def test_an_attribute_can_be_removed(driver: Driver) -> None:
@@ -94,7 +95,7 @@ def test_format_4_does_not_inherit_attributes(tmp_path: Path) -> None:
         assert write(driver, {"mode": EXECUTABLE}) == {"mode": EXECUTABLE}
         write(driver, {"mode": "0104755", "s3:sums": "1 a", "mtime": "5"})
         driver.do(Append("/f", 1, b"y"))
-        assert driver.reader.stat("/f").metadata == {"mode": "0104755", "s3:sums": "1 a"}
+        assert driver.reader.run_query(stat_path, "/f").metadata == {"mode": "0104755", "s3:sums": "1 a"}
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from raftfs.server.state.commands import (
     UploadBegin,
     UploadChunk,
 )
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.state.driver import Driver, chunk
 
 BAD_PATHS = ["", "a", "/a/", "/a//b", "/a/../b", "/.", "/a\0", "/" + "x" * 256, "/x" * 2049]
@@ -165,7 +166,7 @@ def test_file_is_committed_from_an_upload(driver: Driver) -> None:
     assert upload is not None
     driver.do(UploadChunk(upload.id, 0, chunk(1)))
     driver.do(UploadChunk(upload.id, 100, chunk(2, 50)))
-    assert driver.reader.stat("/f") is None
+    assert driver.reader.run_query(stat_path, "/f") is None
     assert driver.machine.revision == 0
     assert driver.do(CommitFile("/f", 150, upload=upload.id)).code is Code.CREATED
     assert driver.read("/f") == [chunk(1), chunk(2, 50)]
@@ -202,7 +203,7 @@ def test_files_and_directories_are_removed(tree: Driver) -> None:
     assert tree.do(Remove("/empty", kind="directory")).code is Code.OK
     assert tree.do(Remove("/full", recursive=True)).code is Code.OK
     assert tree.list_paths("/") == []
-    assert tree.reader.stat("/full/inner") is None
+    assert tree.reader.run_query(stat_path, "/full/inner") is None
 
 
 def test_invalid_removals_are_rejected(tree: Driver) -> None:

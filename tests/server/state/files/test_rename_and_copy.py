@@ -15,6 +15,8 @@ from raftfs.server.state.commands import (
     UploadBegin,
     UploadChunk,
 )
+from raftfs.server.state.reads.chunks import chunks_by_digest
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.state.driver import Driver, chunk
 
 
@@ -34,7 +36,7 @@ def test_file_is_renamed_and_stays_the_same_file(tree: Driver) -> None:
     result = tree.do(Rename("/f", "/e/f"))
     after = tree.stat("/e/f")
     assert (result.code, result.stat) == (Code.CREATED, after)
-    assert tree.reader.stat("/f") is None
+    assert tree.reader.run_query(stat_path, "/f") is None
     assert (after.inode, after.revision, after.created_ms) == (before.inode, before.revision, before.created_ms)
 
 
@@ -70,7 +72,7 @@ def test_rename_writes_a_constant_number_of_rows(tree: Driver, tmp_path: object)
 def test_rename_replaces_a_file(tree: Driver) -> None:
     result = tree.do(Rename("/f", "/g", replace=True))
     assert (result.code, tree.read("/g")) == (Code.REPLACED, b"f")
-    assert tree.reader.stat("/f") is None
+    assert tree.reader.run_query(stat_path, "/f") is None
 
 
 def test_rename_replaces_a_directory_with_its_subtree(tree: Driver) -> None:
@@ -197,4 +199,4 @@ def test_copy_shares_chunks(driver: Driver) -> None:
     driver.do(Copy("/f", "/g"))
     driver.do(Remove("/f"))
     assert driver.read("/g") == [chunk(1)]
-    assert driver.reader.chunks_by_digest(b"", 10) == [chunk(1)]
+    assert driver.reader.run_query(chunks_by_digest, b"", 10) == [chunk(1)]

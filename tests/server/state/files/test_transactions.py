@@ -26,6 +26,7 @@ from raftfs.server.state.commands import (
     UploadBegin,
     UploadChunk,
 )
+from raftfs.server.state.reads.history import list_path_history
 from tests.server.state.driver import Driver, chunk, open_test_machine
 
 
@@ -125,8 +126,10 @@ def test_no_revision_shows_a_partial_transaction(driver: Driver) -> None:
     assert (driver.list_paths("/", revision=2), driver.read("/a", 2)) == (["/a", "/b"], b"a1")
     for revision in range(3, result.revision + 1):
         assert (driver.list_paths("/", revision=revision), driver.read("/a", revision)) == (["/a", "/c"], b"a3")
-    assert [one.stat.size for one in driver.reader.history("/a", limit=9).entries] == [2, 2], "not what nobody saw"
-    (gone,) = driver.reader.history("/b", limit=9).entries
+    assert [one.stat.size for one in driver.reader.run_query(list_path_history, "/a", limit=9).entries] == [2, 2], (
+        "not what nobody saw"
+    )
+    (gone,) = driver.reader.run_query(list_path_history, "/b", limit=9).entries
     assert driver.read("/b", gone.at) == b"b1"
     taken = driver.do(SnapshotCreate("s", 4)).snapshot
     assert taken is not None

@@ -11,6 +11,9 @@ from raftfs.server.state.commands import Code, ObjectCondition
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
 from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.object_lock_records import ObjectLock
+from raftfs.server.state.reads.chunks import chunks_in_sequence_order
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.history import list_events
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.tables.patches import apply_patches, read_content
 from tests.server.state.driver import CheckedDriver, chunk, open_test_machine
@@ -117,7 +120,7 @@ def test_copy_of_a_kept_version_outlives_it(store):
     assert store.read("/b/target") == [chunk(1)]
     must(store, c.Forget("/b/target", [result.revision]))
     prune(store)
-    assert not store.reader.chunks_in_sequence_order(0, 10)
+    assert not store.reader.run_query(chunks_in_sequence_order, 0, 10)
 
 
 def test_copy_of_an_appended_file_is_independent_of_it(store):
@@ -141,7 +144,7 @@ def test_copy_of_a_patched_file_lacks_later_patches(store):
     patch(0)
     must(store, copy())
     patch(1)
-    (piece,) = store.reader.run_query(read_content, store.reader.open("/b/target").content, 0, 4)
+    (piece,) = store.reader.run_query(read_content, store.reader.run_query(open_version, "/b/target").content, 0, 4)
     assert apply_patches(piece.data, 0, piece.patches) == b"_ata"
 
 
@@ -183,7 +186,7 @@ def test_write_is_guarded_and_recorded_like_a_put(store, write):
     must(store, c.ConfigureObjectLock("/b"))
 
     result = must(store, write(lock=hold))
-    (change,) = store.reader.events(result.revision - 1)[0].changes
+    (change,) = store.reader.run_query(list_events, result.revision - 1)[0].changes
     assert (change.kind, change.path, change.version_id) == ("modified", "/b/target", result.stat.version_id)
     store.assert_rejected(c.Forget("/b/target", [result.revision]), Code.OBJECT_LOCKED)
     prune(store)

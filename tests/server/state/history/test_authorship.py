@@ -30,6 +30,8 @@ from raftfs.server.state.commands import (
     Transaction,
     encode,
 )
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.tables.authorship import iter_runs, load_authors
 from tests.server.state.driver import Driver, open_test_machine
@@ -68,7 +70,7 @@ def churn(store: Driver, count: int) -> None:
 
 def prune(store: Driver) -> None:
     for _ in range(1_000):
-        if not store.reader.is_prune_due(store.now_ms):
+        if not store.reader.run_query(needs_pruning, store.now_ms):
             return
         assert store.do(Prune()).pruned
     pytest.fail("pruning does not end")
@@ -92,7 +94,7 @@ def test_a_transaction_gives_each_operation_its_author(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db") as store:
         operations = [put("/a"), MakeDirectory("/", exist_ok=True), put("/b"), Remove("/a")]
         do(store, A, Transaction([], operations, authors=[B, A, None, A]))
-        assert [change.author for change in store.reader.events(0)[0].changes] == [B, None, A]
+        assert [change.author for change in store.reader.run_query(list_events, 0)[0].changes] == [B, None, A]
         assert [*iter_runs(store.reader._db, 0)] == [(1, 2, B), (3, INTEGER_MAX, A)]
         assert do(store, A, Transaction([], [put("/c"), Remove("/a")], authors=[B, B])).code is Code.NOT_FOUND
         assert authors(store, do(store, A, put("/c")).revision) == [A]
@@ -121,7 +123,7 @@ def test_only_changes_after_the_format_switch_have_authors(tmp_path: Path) -> No
         assert authors(store, 1) == [None]
         store.do(SwitchFormat(4, 5))
         do(store, A, put("/a"))
-        assert [event.changes[0].author for event in store.reader.events(0)] == [None, A]
+        assert [event.changes[0].author for event in store.reader.run_query(list_events, 0)] == [None, A]
 
 
 def test_given_authors_are_part_of_a_request() -> None:

@@ -23,6 +23,7 @@ from raftfs.server.state.commands import (
     UploadChunk,
     UploadExpire,
 )
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.pruning_cursors import load_cursors
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
@@ -131,7 +132,7 @@ def test_previous_version_returns_behind_many_forgotten_files(tmp_path: Path) ->
         marker = must(driver, Remove("/b/f")).marker_id
         for _ in range(FILES):
             must(driver, Forget("/b/f", [driver.put("/b/f", b"forgotten").revision]))
-            assert driver.reader.stat("/b/f") is None
+            assert driver.reader.run_query(stat_path, "/b/f") is None
         must(driver, Forget("/b/f", [], version_ids=[marker]))
         assert driver.read("/b/f") == b"previous"
         check_tables(driver.reader)

@@ -14,6 +14,8 @@ from raftfs.server.state.bucket_history import find_oldest_candidates, iter_old_
 from raftfs.server.state.commands import Code
 from raftfs.server.state.formats import min_format_to_propose
 from raftfs.server.state.object_lock_records import DefaultRetention
+from raftfs.server.state.reads.history import read_kept_usage
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.space_usage import measure_expendable_histories, measure_held_bytes
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
@@ -153,7 +155,7 @@ def test_version_that_a_keeping_job_has_not_reached_stays(tmp_path):
         create_buckets(driver)
         must(driver, *(write(f"/b/d/{number}") for number in range(20)), c.Remove("/b/d", recursive=True))
         must(driver, c.SetHistoryPolicy("/b", c.HistoryPolicy(None, None)))
-        assert driver.reader.kept_usage("/b")[0] < 20
+        assert driver.reader.run_query(read_kept_usage, "/b")[0] < 20
         assert prune(driver) == 0
 
 
@@ -305,5 +307,5 @@ def test_random_pruning_changes_no_read_except_in_the_bucket_s_past(store, numbe
     assert pruned
 
     must(store, c.SetSettings({"history_age_s": 0}))
-    while store.reader.is_prune_due(store.now_ms):  # the driver checks the tables after each step
+    while store.reader.run_query(needs_pruning, store.now_ms):  # the driver checks the tables after each step
         must(store, c.Prune())

@@ -34,6 +34,9 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.chunks import is_chunk_referenced
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_key_history, list_path_history
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.forgotten import has_forgotten_entries
 from tests.server.state.driver import Driver, chunk, open_test_machine
@@ -46,7 +49,7 @@ READ_MS = limits.HISTORY_READ_S * 1000
 def listed_history(driver: Driver, path: str) -> list[int]:
     """Return the revisions of a path's versions and, negated, of its removals, newest first."""
     directory, _, name = path.rpartition("/")
-    page = driver.reader.key_history(directory or "/", limit=1_000, prefix=name)
+    page = driver.reader.run_query(list_key_history, directory or "/", limit=1_000, prefix=name)
     found = [(one.since, one.stat.revision) for one in page.entries if one.stat.path == path]
     found += [(one.revision, -one.revision) for one in page.removals if one.path == path]
     return [revision for _, revision in sorted(found, reverse=True)]
@@ -69,7 +72,7 @@ def test_forgetting_an_old_version_keeps_the_current_one(driver: Driver) -> None
     assert driver.do(Forget("/f", [second])).operations == [], "it is gone already"
     prune_all(driver, READ_MS)
     with pytest.raises(Pruned):
-        driver.reader.stat("/f", second)
+        driver.reader.run_query(stat_path, "/f", second)
     assert (driver.read("/f"), driver.read("/f", first)) == (b"3", b"1")
 
 
@@ -80,7 +83,7 @@ def test_forgetting_the_current_version_restores_the_previous_one(driver: Driver
     after = driver.stat("/f")
     assert (after.revision, after.modified_ms, driver.read("/f")) == (second, before.modified_ms, b"2")
     assert listed_history(driver, "/f") == [second, first]
-    newest = driver.reader.history("/f", limit=1).entries[0]
+    newest = driver.reader.run_query(list_path_history, "/f", limit=1).entries[0]
     assert (newest.until, driver.stat("/f", newest.at)) == (None, after)
     fourth = driver.put("/f", b"4").revision
     assert listed_history(driver, "/f") == [fourth, second, first]
@@ -106,7 +109,7 @@ def test_intermediate_and_consecutive_removals_are_separate_history_entries(driv
     assert forget(driver, "/f", ends[0]) is Code.OK
     assert listed_history(driver, "/f") == [last, -ends[1], first]
     assert forget(driver, "/f", last) is Code.OK
-    assert (listed_history(driver, "/f"), driver.reader.stat("/f")) == ([-ends[1], first], None)
+    assert (listed_history(driver, "/f"), driver.reader.run_query(stat_path, "/f")) == ([-ends[1], first], None)
     assert driver.do(Undelete("/f", revision=first)).code is Code.CREATED
 
 
@@ -134,9 +137,9 @@ def test_forgetting_the_whole_history_leaves_nothing(driver: Driver, at_once: bo
     for revisions in [everything] if at_once else [[revision] for revision in everything]:
         driver.do(Forget("/d/f", revisions))
     assert (listed_history(driver, "/d/f"), driver.list_paths("/")) == ([], ["/d"])
-    assert driver.reader.is_chunk_referenced(chunk(1).digest), "somebody may be reading"
+    assert driver.reader.run_query(is_chunk_referenced, chunk(1).digest), "somebody may be reading"
     prune_all(driver, READ_MS)
-    assert not driver.reader.is_chunk_referenced(chunk(1).digest)
+    assert not driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
     check_tables(driver.reader)
     driver.assert_rejected(Undelete("/d/f"), Code.PRUNED)
 
@@ -152,7 +155,7 @@ def test_forgotten_version_stays_readable_until_its_snapshot_is_deleted(driver: 
     driver.do(SnapshotDelete("nightly"))
     prune_all(driver, READ_MS)
     with pytest.raises(Pruned):
-        driver.reader.stat("/f", first)
+        driver.reader.run_query(stat_path, "/f", first)
     check_tables(driver.reader)
 
 
@@ -258,7 +261,7 @@ def test_version_that_pruning_has_passed_is_deleted_at_once_unless_a_snapshot_ha
     assert [one.revision for one in driver.reader.run_query(find_next_erasure_batch)] == [second]
     assert driver.read("/f", first) == b"1"
     with pytest.raises(Pruned):
-        driver.reader.stat("/f", second)
+        driver.reader.run_query(stat_path, "/f", second)
     driver.assert_rejected(SnapshotCreate("incomplete", second), Code.PRUNED)
 
 
@@ -270,7 +273,7 @@ def test_forgotten_version_in_a_snapshot_does_not_push_out_an_older_one(driver: 
     prune_all(driver, READ_MS)
     assert listed_history(driver, "/f") == [fifth, fourth, second]
     with pytest.raises(Pruned):
-        driver.reader.stat("/f", first)
+        driver.reader.run_query(stat_path, "/f", first)
 
 
 def test_forgetting_a_removal_restores_missing_parents(driver: Driver) -> None:
@@ -343,4 +346,4 @@ def test_number_of_revisions_is_bounded(driver: Driver, count: int) -> None:
 def test_reinstated_version_keeps_its_position_in_the_history(driver: Driver) -> None:
     first, second, third = write_versions(driver)
     forget(driver, "/f", third)
-    assert [one.since for one in driver.reader.history("/f", limit=10).entries] == [second, first]
+    assert [one.since for one in driver.reader.run_query(list_path_history, "/f", limit=10).entries] == [second, first]

@@ -30,13 +30,17 @@ from raftfs.server.state.commands import (
     UploadChunk,
 )
 from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.reads.chunks import chunks_by_digest, is_chunk_referenced
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_path_history, read_deleted_entries, read_recent_deletions
+from raftfs.server.state.reads.housekeeping import needs_pruning, read_cluster_settings
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.history.pruning import DAY_MS, prune_all
 
 
 def history_of(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
     """Return (size, since, until, removed) of each version."""
-    page = driver.reader.history(path, limit=100)
+    page = driver.reader.run_query(list_path_history, path, limit=100)
     assert page.next is None
     return [(entry.stat.size, entry.since, entry.until, entry.removed) for entry in page.entries]
 
@@ -48,7 +52,7 @@ def test_history_lists_versions_and_removals_newest_first(driver: Driver) -> Non
     driver.put("/other", b"")
     driver.put("/f", b"333")
     assert history_of(driver, "/f") == [(3, 5, None, False), (2, 2, 3, True), (1, 1, 2, False)]
-    newest, removed, _ = driver.reader.history("/f", limit=9).entries
+    newest, removed, _ = driver.reader.run_query(list_path_history, "/f", limit=9).entries
     assert newest.ended_ms is None
     assert removed.ended_ms == driver.stat("/other").modified_ms - 1
     assert (newest.at, removed.at, driver.read("/f", removed.at)) == (5, 2, b"22")
@@ -75,20 +79,23 @@ def test_removed_entries_of_a_directory_are_listed(driver: Driver) -> None:
     for name in ("again", "file", "folder", "replaced"):
         driver.do(Remove(f"/d/{name}", recursive=True))
     driver.put("/d/replaced", b"by another")
-    page = driver.reader.deleted_entries("/d", limit=9)
+    page = driver.reader.run_query(read_deleted_entries, "/d", limit=9)
     assert [(one.stat.path, one.stat.size, one.removed) for one in page.entries] == [
         ("/d/again", 5, True),
         ("/d/file", 5, True),
         ("/d/folder", 0, True),
     ]
     assert page.after is None
-    first = driver.reader.deleted_entries("/d", limit=2)
+    first = driver.reader.run_query(read_deleted_entries, "/d", limit=2)
     assert first.after is not None
-    assert first.entries + driver.reader.deleted_entries("/d", limit=2, after=first.after).entries == page.entries
+    assert (
+        first.entries + driver.reader.run_query(read_deleted_entries, "/d", limit=2, after=first.after).entries
+        == page.entries
+    )
     for one in page.entries:
         driver.do(Undelete(one.stat.path, one.at))
     assert driver.read("/d/file") == b"newer"
-    assert driver.reader.deleted_entries("/d", limit=9).entries == []
+    assert driver.reader.run_query(read_deleted_entries, "/d", limit=9).entries == []
 
 
 def test_removals_are_listed_recursively(driver: Driver) -> None:
@@ -100,16 +107,19 @@ def test_removals_are_listed_recursively(driver: Driver) -> None:
     driver.put("/d/again", b"newer")
     driver.put("/d/e/file", b"newer", parents=True)
     driver.do(Transaction([], [Remove("/d/e/file"), MakeDirectory("/d/empty"), Remove("/d/again")]))
-    page = driver.reader.recent_deletions("/d", limit=9)
+    page = driver.reader.run_query(read_recent_deletions, "/d", limit=9)
     found = [(one.stat.path, one.stat.size, one.removed) for one in page.entries]
     assert found == [("/d/again", 5, True), ("/d/e/file", 5, True), ("/d/e", 0, True), ("/d/e/folder", 0, True)], (
         "a directory is there also if its path is in use again, and a file once"
     )
     assert page.next is None
-    first = driver.reader.recent_deletions("/d", limit=3)
+    first = driver.reader.run_query(read_recent_deletions, "/d", limit=3)
     assert first.next is not None
-    assert first.entries + driver.reader.recent_deletions("/d", limit=3, before=first.next).entries == page.entries
-    assert {one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries} >= {
+    assert (
+        first.entries + driver.reader.run_query(read_recent_deletions, "/d", limit=3, before=first.next).entries
+        == page.entries
+    )
+    assert {one.stat.path for one in driver.reader.run_query(read_recent_deletions, "/", limit=9).entries} >= {
         "/dd",
         "/other/file",
         "/d/e",
@@ -128,9 +138,12 @@ def test_removals_are_pruned_with_the_history(driver: Driver) -> None:
     driver.do(Remove("/old"))
     driver.do(MakeDirectory("/later"), at_ms=driver.now_ms + 7_200_000)
     driver.do(Remove("/later"), at_ms=driver.now_ms + 7_200_000)
-    assert [one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries] == ["/later", "/old"]
+    assert [one.stat.path for one in driver.reader.run_query(read_recent_deletions, "/", limit=9).entries] == [
+        "/later",
+        "/old",
+    ]
     driver.do(Prune(), at_ms=driver.now_ms + 7_200_000)
-    assert [one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries] == ["/later"]
+    assert [one.stat.path for one in driver.reader.run_query(read_recent_deletions, "/", limit=9).entries] == ["/later"]
 
 
 def test_history_is_paginated(driver: Driver) -> None:
@@ -138,11 +151,11 @@ def test_history_is_paginated(driver: Driver) -> None:
         driver.put("/f", b"x" * number)
         if number % 3 == 2:
             driver.do(Remove("/f"))
-    whole = driver.reader.history("/f", limit=100).entries
+    whole = driver.reader.run_query(list_path_history, "/f", limit=100).entries
     found: list[PastVersion] = []
     before: int | None = None
     while True:
-        page = driver.reader.history("/f", limit=2, before=before)
+        page = driver.reader.run_query(list_path_history, "/f", limit=2, before=before)
         found += page.entries
         before = page.next
         if before is None:
@@ -159,7 +172,7 @@ def test_undeleted_file_is_unchanged(driver: Driver) -> None:
     assert (result.code, result.stat, result.revision) == (Code.CREATED, before, 3)
     assert driver.stat("/f") == before
     assert driver.read("/f") == b"1"
-    assert driver.reader.stat("/f", 2) is None
+    assert driver.reader.run_query(stat_path, "/f", 2) is None
 
 
 def test_undelete_of_a_directory_writes_a_constant_number_of_rows(driver: Driver) -> None:
@@ -224,7 +237,7 @@ def test_history_is_pruned_after_the_retention_period(driver: Driver) -> None:
     assert driver.read("/f", 1) == b"1"
     assert prune_all(driver, DAY_MS) == 1
     with pytest.raises(Pruned, match="revision 1 was pruned; the history is complete from revision 2 on"):
-        driver.reader.stat("/f", 1)
+        driver.reader.run_query(stat_path, "/f", 1)
     driver.assert_rejected(Undelete("/f", revision=1, replace=True), Code.PRUNED)
     driver.assert_rejected(SnapshotCreate("s", 1), Code.PRUNED)
     assert history_of(driver, "/f") == [(1, 2, None, False)]
@@ -244,7 +257,7 @@ def test_versions_beyond_the_limit_are_pruned(driver: Driver) -> None:
     assert driver.reader.run_query(lambda db: db.execute("SELECT whole FROM pruning").fetchone()) == (21,)
     for path in ("/f", "/g"):  # it is no longer known whether the path existed
         with pytest.raises(Pruned):
-            driver.reader.stat(path, 17)
+            driver.reader.run_query(stat_path, path, 17)
     with pytest.raises(Pruned):
         driver.all_entries("/", revision=17)
     driver.assert_rejected(Undelete("/g", revision=17), Code.PRUNED)
@@ -257,7 +270,10 @@ def test_frequent_metadata_changes_do_not_prune_old_contents(driver: Driver) -> 
         for number in range(5):
             driver.do(SetMetadata("/f", {"k": str(number)}))
     prune_all(driver, limits.HISTORY_READ_S * 1000)
-    found = [(one.stat.size, one.stat.metadata["k"]) for one in driver.reader.history("/f", limit=100).entries]
+    found = [
+        (one.stat.size, one.stat.metadata["k"])
+        for one in driver.reader.run_query(list_path_history, "/f", limit=100).entries
+    ]
     assert found == [(4, "4"), (4, "3"), (4, "2"), (3, "4"), (3, "3"), (2, "4"), (2, "3")]
 
 
@@ -284,7 +300,7 @@ def test_snapshot_protects_its_rows_until_it_is_deleted(driver: Driver) -> None:
     driver.put("/d/g", b"3")
     driver.do(Remove("/d", recursive=True))
     prune_all(driver, 31 * DAY_MS)
-    assert [entry.at for entry in driver.reader.history("/d/f", limit=9).entries] == [1]
+    assert [entry.at for entry in driver.reader.run_query(list_path_history, "/d/f", limit=9).entries] == [1]
     assert driver.list_paths("/", revision=1) == ["/d", "/d/f"]
     assert driver.read("/d/f", 1) == b"1"
     assert driver.do(Undelete("/d", revision=1)).code is Code.CREATED
@@ -318,15 +334,15 @@ def test_snapshots_are_extended_and_expire(driver: Driver) -> None:
 
 
 def test_settings_can_be_changed_validated_and_reset(driver: Driver) -> None:
-    defaults = driver.reader.settings()
+    defaults = driver.reader.run_query(read_cluster_settings)
     assert defaults.items() >= {"history_age_s": 30 * 24 * 3600, "history_versions": 20, "snapshot_every_s": 0}.items()
     driver.do(SetSettings({"history_age_s": 5}))
-    assert driver.reader.settings() == {**defaults, "history_age_s": 5}
+    assert driver.reader.run_query(read_cluster_settings) == {**defaults, "history_age_s": 5}
     driver.assert_rejected(SetSettings({"history_versions": 1, "colour": 3}), Code.INVALID)
     driver.assert_rejected(SetSettings({"history_versions": -1}), Code.INVALID)
-    assert driver.reader.settings() == {**defaults, "history_age_s": 5}
+    assert driver.reader.run_query(read_cluster_settings) == {**defaults, "history_age_s": 5}
     driver.do(SetSettings({"history_age_s": None}))
-    assert driver.reader.settings() == defaults
+    assert driver.reader.run_query(read_cluster_settings) == defaults
 
 
 def test_chunks_are_released_with_the_last_version_that_references_them(driver: Driver) -> None:
@@ -342,9 +358,9 @@ def test_chunks_are_released_with_the_last_version_that_references_them(driver: 
     assert driver.read("/copy") == [chunk(1), chunk(2), chunk(3)]
     driver.do(Remove("/copy"))
     prune_all(driver, DAY_MS)
-    assert driver.reader.is_chunk_referenced(chunk(1).digest)
+    assert driver.reader.run_query(is_chunk_referenced, chunk(1).digest)
     prune_all(driver, 30 * DAY_MS)
-    assert driver.reader.chunks_by_digest(b"", 9) == []
+    assert driver.reader.run_query(chunks_by_digest, b"", 9) == []
 
 
 def test_removing_a_tree_is_cheap_and_each_prune_step_is_bounded(driver: Driver) -> None:
@@ -357,7 +373,7 @@ def test_removing_a_tree_is_cheap_and_each_prune_step_is_bounded(driver: Driver)
     assert driver.machine._db.total_changes - written < 20
     driver.now_ms += 31 * DAY_MS
     steps = 0
-    while driver.reader.is_prune_due(driver.now_ms):
+    while driver.reader.run_query(needs_pruning, driver.now_ms):
         written = driver.machine._db.total_changes
         driver.do(Prune())
         assert driver.machine._db.total_changes - written < 10 * limits.PRUNE_ROWS_MAX

@@ -23,6 +23,7 @@ from raftfs.server.state.commands import (
     encode,
 )
 from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.reads.housekeeping import needs_pruning, read_snapshot_overdue_ms
 from tests.server.state.driver import Driver, open_test_machine
 
 HOUR_S, HOUR_MS, DAY_MS = 3600, 3_600_000, 86_400_000
@@ -43,9 +44,9 @@ def run_leader(driver: Driver, minutes: int) -> None:
     """Let time pass, and propose what an idle leader would."""
     for _ in range(minutes):
         driver.now_ms += 60_000
-        if driver.reader.snapshot_overdue_ms(driver.now_ms):
+        if driver.reader.run_query(read_snapshot_overdue_ms, driver.now_ms):
             driver.do(CreateScheduledSnapshot())
-        while driver.reader.is_prune_due(driver.now_ms):
+        while driver.reader.run_query(needs_pruning, driver.now_ms):
             driver.do(Prune())
 
 
@@ -53,7 +54,7 @@ def test_schedule_creates_one_snapshot_per_interval_and_expires_the_old_ones(dri
     driver.do(HOURLY)
     assert driver.do(CreateScheduledSnapshot()).snapshot is None  # as from a second leader
     assert names(driver) == ["auto-19700101T000001Z"]
-    assert driver.reader.snapshot_overdue_ms(HOUR_MS + 5000) == 5000
+    assert driver.reader.run_query(read_snapshot_overdue_ms, HOUR_MS + 5000) == 5000
     run_leader(driver, 4 * 60 + 30)
     assert names(driver) == ["auto-19700101T020001Z", "auto-19700101T030001Z", "auto-19700101T040001Z"]
     assert all(one.is_locked and one.is_scheduled for one in driver.reader.run_query(load_snapshots))
@@ -94,7 +95,7 @@ def test_clock_steps_do_not_end_a_lock(driver: Driver, is_reported: bool) -> Non
         driver.reader.run_query(load_snapshots)[0].expires_at_ms == driver.now_ms + (3 if is_reported else 2) * HOUR_MS
     )
     driver.assert_rejected(SnapshotDelete("s"), Code.OBJECT_LOCKED)
-    assert not driver.reader.is_prune_due(driver.now_ms)
+    assert not driver.reader.run_query(needs_pruning, driver.now_ms)
     assert driver.do(SnapshotCreate("s", None, 3 * HOUR_MS, locked=True)).code is Code.OK
     driver.do(SetClock(start_ms))
     driver.now_ms = start_ms

@@ -11,6 +11,9 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
 from raftfs.server.state.history.hold_effects import HoldEffects
 from raftfs.server.state.queries.protection import RESPECTED, Deletion, Protection
+from raftfs.server.state.reads.exports import export_subtree
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.version_tables.read_holds import load_read_holds
 from tests.server.state.lifecycle_passes import run_pass, set_rule, wait
 
@@ -67,7 +70,7 @@ class Scene:
                 must(driver, c.Forget(self.paths[-1], [self.old.revision]))
             case _:
                 pytest.fail(f"decide how to test {deletion}")
-        while driver.reader.is_prune_due(driver.now_ms):
+        while driver.reader.run_query(needs_pruning, driver.now_ms):
             must(driver, c.Prune())
 
     def is_readable(self):
@@ -124,7 +127,10 @@ def test_version_stays_until_its_hold_is_released(scene, deletion, ending, held)
     scene.end(ENDINGS[ending])
     scene.delete(deletion)
     assert scene.is_readable()
-    assert [one.stat.size for one in scene.driver.reader.export(FILE, limit=9, revision=hold.revision).entries] == [3]
+    assert [
+        one.stat.size
+        for one in scene.driver.reader.run_query(export_subtree, FILE, limit=9, revision=hold.revision).entries
+    ] == [3]
     assert scene.delay_by(hold) == ("erasure" if deletion is Deletion.PERMANENT else "pruning")
     assert not scene.driver.reader.run_query(find_next_erasure_batch)
 
@@ -184,7 +190,7 @@ def test_repeated_and_late_holds_change_nothing(scene):
 def test_lifecycle_rule_hides_a_version_at_once_and_requests_no_erasure(scene):
     scene.end()
     scene.delete(Deletion.LIFECYCLE, after_s=2)
-    assert [one.until for one in scene.driver.reader.history(FILE, limit=9).entries] == [None]
+    assert [one.until for one in scene.driver.reader.run_query(list_path_history, FILE, limit=9).entries] == [None]
     scene.delete(Deletion.LIFECYCLE)
     assert not scene.driver.reader.run_query(find_next_erasure_batch)
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from raftfs.server.state import commands as c
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.history import list_path_history
 from raftfs.server.state.version_tables.kept_versions import has_keeping_jobs
 from tests.server.state.driver import CheckedDriver, Driver, open_test_machine
 
@@ -46,7 +47,9 @@ def test_forgetting_across_gaps_restores_the_same_versions(tmp_path: Path, seed:
         while visible:
             do(c.Forget("/d/f", visible[-rng.choice([1, 2]) :]))
             visible.pop()
-            assert skipping.reader.history("/d/f", limit=100) == plain.reader.history("/d/f", limit=100)
+            assert skipping.reader.run_query(list_path_history, "/d/f", limit=100) == plain.reader.run_query(
+                list_path_history, "/d/f", limit=100
+            )
         assert used_gaps
 
 

@@ -13,6 +13,8 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code, DeleteKeys, KeyDeletion
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.object_lock_records import ObjectLock, Retention
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_events, list_path_history
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.table_dump import dump_rows
@@ -91,7 +93,7 @@ def test_directory_with_a_purpose_of_its_own_stays(driver: Driver, reason: c.Com
     fill(driver, put("/b/d/e/k"), reason)
     assert delete(driver, KeyDeletion("/b/d/e/k")) == [Code.OK]
     assert driver.stat("/b/d")
-    assert driver.reader.stat("/b/d/e") is None
+    assert driver.reader.run_query(stat_path, "/b/d/e") is None
 
 
 def test_standby_rejects_keys_of_its_source(driver: Driver) -> None:
@@ -138,7 +140,9 @@ def test_key_and_directory_key_do_not_delete_each_other(driver: Driver) -> None:
 def test_missing_key_gets_a_marker_despite_a_full_quota(driver: Driver) -> None:
     fill(driver, VERSIONING, c.SetQuota("/b", files=0))
     (done,) = driver.do(DeleteKeys([KeyDeletion("/b/d/k")])).operations
-    assert [one.version_id for one in driver.reader.history("/b/d/k", limit=9).removals] == [done.version_id]
+    assert [one.version_id for one in driver.reader.run_query(list_path_history, "/b/d/k", limit=9).removals] == [
+        done.version_id
+    ]
     driver.assert_rejected(put("/b/k"), Code.QUOTA_EXCEEDED)
 
 
@@ -173,7 +177,7 @@ def test_locked_version_fails_alone_and_no_other_becomes_current(driver: Driver)
     keys = [KeyDeletion("/b/d/k", version_id=driver.do(put("/b/d/k", lock=one)).stat.version_id) for one in locks]
     before = driver.machine.revision
     assert delete(driver, *reversed(keys)) == [Code.OK, Code.OK, Code.OBJECT_LOCKED]
-    assert [one.changes[0].version_id for one in driver.reader.events(before)] == [keys[0].version_id]
+    assert [one.changes[0].version_id for one in driver.reader.run_query(list_events, before)] == [keys[0].version_id]
     assert delete(driver, keys[0], bypass_governance=True) == [Code.OK]
     assert driver.list_paths("/b") == []
 

@@ -25,6 +25,7 @@ from raftfs.server.state.commands import (
     ReturnDelegation,
     SetFileLock,
 )
+from raftfs.server.state.reads.locks import read_delegation, read_delegations, read_file_locks
 from tests.server.state.driver import Driver, formats_with_rules, open_test_machine
 
 TTL_MS = 1_000
@@ -38,7 +39,7 @@ def lease(driver: Driver, name: str = "/one") -> Claim:
 
 
 def locks(driver: Driver, path: str = "/f") -> list[tuple[int, int, str, int, str]]:
-    found: list[FileLock] = driver.reader.file_locks(path, driver.now_ms)
+    found: list[FileLock] = driver.reader.run_query(read_file_locks, path, driver.now_ms)
     return [(one.start, one.stop, "write" if one.is_write else "read", one.owner, one.lease) for one in found]
 
 
@@ -151,9 +152,12 @@ def test_late_return_does_not_end_a_newer_delegation(driver: Driver) -> None:
     driver.do(Delegate("/f", one, 2))
     for late in (ReturnDelegation("/f", one, 1, []), ReturnDelegation("/f", other, 2, [DelegatedLock(1, True, 0, 9)])):
         assert driver.do(late).code is Code.OK
-    assert [found.number for found in driver.reader.delegations(one, driver.now_ms)] == [2]
+    assert [found.number for found in driver.reader.run_query(read_delegations, one, driver.now_ms)] == [2]
     driver.do(ReturnDelegation("/f", one, 2))
-    assert (driver.reader.delegation("/f", driver.now_ms), locks(driver)) == (None, [(0, 5, "read", 1, "/one")])
+    assert (driver.reader.run_query(read_delegation, "/f", driver.now_ms), locks(driver)) == (
+        None,
+        [(0, 5, "read", 1, "/one")],
+    )
 
 
 def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
@@ -205,9 +209,9 @@ def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_
     driver.do(SetFileLock("/f", one, 1, "write", 0, 10, first))
     driver.assert_rejected(SetFileLock("/f", other, 1, "read", 5, 6, second), Code.LEASE_HELD)
     driver.assert_rejected(Delegate("/f", other, 1, second), Code.LEASE_HELD)
-    assert [lock.stop for lock in driver.reader.file_locks("/f", driver.now_ms, second)] == [10]
+    assert [lock.stop for lock in driver.reader.run_query(read_file_locks, "/f", driver.now_ms, second)] == [10]
     driver.do(Delegate("/f", one, 7, first))
-    assert [found.inode for found in driver.reader.delegations(one, driver.now_ms)] == [first]
+    assert [found.inode for found in driver.reader.run_query(read_delegations, one, driver.now_ms)] == [first]
     driver.assert_rejected(SetFileLock("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
     driver.do(ReturnDelegation("/f", one, 7, [], first))
     assert driver.do(SetFileLock("/f", other, 1, "write", 0, 10, second)).code is Code.OK

@@ -20,6 +20,8 @@ from raftfs.server.state.commands import (
     SetSettings,
     encode,
 )
+from raftfs.server.state.reads.history import list_key_history, list_path_history
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from tests.server.state.driver import Driver, open_test_machine
 
 HOUR_MS = 3_600_000
@@ -43,7 +45,7 @@ class LockedStore(Driver):
         return result
 
     def prune(self) -> None:
-        while self.reader.is_prune_due(self.now_ms + 1):
+        while self.reader.run_query(needs_pruning, self.now_ms + 1):
             self.must(Prune())
 
     def wait(self, duration_ms: int) -> None:
@@ -62,7 +64,7 @@ class LockedStore(Driver):
         found: list[tuple[str, int]] = []
         before = None
         while True:
-            page = self.reader.history(path, limit=1, before=before)
+            page = self.reader.run_query(list_path_history, path, limit=1, before=before)
             items = [(one.since, "version", one.stat.revision) for one in page.entries]
             items += [(one.revision, "marker", one.revision) for one in page.removals]
             found += [item[1:] for item in sorted(items, reverse=True)]
@@ -73,7 +75,7 @@ class LockedStore(Driver):
         """Return (path, revision) for the file versions of the S3 version listing of /b, read in small pages."""
         found, after, before = list[tuple[str, int]](), "", None
         while True:
-            page = self.reader.key_history("/b", limit=3, after=after, before=before)
+            page = self.reader.run_query(list_key_history, "/b", limit=3, after=after, before=before)
             found += [(one.stat.path, one.stat.revision) for one in page.entries if not one.stat.is_directory]
             if page.after is None:
                 return found

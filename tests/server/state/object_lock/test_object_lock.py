@@ -43,6 +43,9 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
+from raftfs.server.state.reads.access import read_tokens
+from raftfs.server.state.reads.entries import read_object_lock, stat_path
+from raftfs.server.state.reads.history import read_deleted_entries, read_locked_versions, read_recent_deletions
 from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from raftfs.server.state.version_tables.locked_versions import load_object_lock_configurations
 from tests.server.state.driver import chunk
@@ -60,7 +63,7 @@ def store(tmp_path: Path) -> Iterator[LockedStore]:
 
 
 def create_token(store: LockedStore, role: str, prefix: str = "/b") -> int:
-    name = f"t{len(store.reader.tokens())}"
+    name = f"t{len(store.reader.run_query(read_tokens))}"
     store.must(TokenCreate(name, [Grant(role, prefix)]))
     token = store.reader.run_query(find_token, name=name)
     assert token is not None
@@ -68,7 +71,7 @@ def create_token(store: LockedStore, role: str, prefix: str = "/b") -> int:
 
 
 def lock_of(store: LockedStore, path: str, revision: int | None = None) -> ObjectLock | None:
-    return store.reader.object_lock(store.stat(path, revision))
+    return store.reader.run_query(read_object_lock, store.stat(path, revision))
 
 
 def governance(store: LockedStore, days: int = 1) -> ObjectLock:
@@ -85,11 +88,14 @@ def test_pruned_versions_stay_listed_readable_and_restorable(store: LockedStore)
     assert store.count_rows("version_past") == store.count_rows("dirent_past") == 0
     assert store.history("/b/d/f") == [("marker", removed), ("version", second), ("version", first)]
     assert store.key_versions() == [("/b/d/f", second), ("/b/d/f", first), ("/b/g", second + 1)]
-    assert [one.stat.path for one in store.reader.deleted_entries("/b", limit=9).entries] == ["/b/g"]
-    assert [one.stat.path for one in store.reader.recent_deletions("/", limit=9).entries] == ["/b/g", "/b/d/f"]
+    assert [one.stat.path for one in store.reader.run_query(read_deleted_entries, "/b", limit=9).entries] == ["/b/g"]
+    assert [one.stat.path for one in store.reader.run_query(read_recent_deletions, "/", limit=9).entries] == [
+        "/b/g",
+        "/b/d/f",
+    ]
     assert store.read("/b/d/f", first) == b"1"
     with pytest.raises(Pruned):
-        store.reader.stat("/b/d/f", removed)
+        store.reader.run_query(stat_path, "/b/d/f", removed)
     store.must(Undelete("/b/g"))
     store.must(Undelete("/b/d/f", first, "/restored"))
     store.must(Forget("/b/d/f", [removed]))
@@ -153,7 +159,7 @@ def test_noncurrent_version_can_be_locked_later(store: LockedStore) -> None:
     marker = store.must(Remove("/b/f")).revision
     store.wait(2 * DAY_MS)
     assert store.history("/b/f") == [("marker", marker), ("version", first)]
-    assert [one.stat.revision for one in store.reader.deleted_entries("/b", limit=9).entries] == [first]
+    assert [one.stat.revision for one in store.reader.run_query(read_deleted_entries, "/b", limit=9).entries] == [first]
     store.assert_rejected(SetLegalHold("/b/f", second, True), Code.NOT_FOUND)
 
 
@@ -201,7 +207,7 @@ def test_transaction_locks_only_what_remains_visible(store: LockedStore) -> None
     store.must(Transaction([], [CommitFile("/b/marker", 0, b""), Remove("/b/marker")]))
     write = CommitFile("/b/tmp", 1, b"1", metadata={"key": "1"}, lock=HOLD)
     store.must(Transaction([], [write, SetMetadata("/b/tmp", {"key": "2"}), Rename("/b/tmp", "/b/f")]))
-    ((found,), _) = store.reader.locked_versions("/", limit=9)
+    ((found,), _) = store.reader.run_query(read_locked_versions, "/", limit=9)
     assert (found.stat.path, found.lock.legal_hold) == ("/b/f", True)
     enable = [MakeDirectory("/c"), ConfigureObjectLock("/c"), CommitFile("/c/f", 0, b"", lock=HOLD)]
     store.assert_rejected(Transaction([], [*enable, Remove("/missing")]), Code.NOT_FOUND)  # type: ignore[list-item]
@@ -256,7 +262,7 @@ def test_versioning_of_a_locked_bucket_stays_enabled(store: LockedStore) -> None
     marker = StandbyMarkerChange(0, StandbyMarker("source", ["/b"]), timestamps=[EntryTimestamps(1, 5, 7)])
     store.must(Transaction([], [suspend, CommitFile("/b/f", 0, b"")], marker))
     assert store.stat("/b").metadata == versioning | {"color": "red"}
-    assert [one.stat for one in store.reader.locked_versions("/b", limit=9)[0]] == [store.stat("/b/f")]
+    assert [one.stat for one in store.reader.run_query(read_locked_versions, "/b", limit=9)[0]] == [store.stat("/b/f")]
 
 
 def test_lifecycle_rule_deletes_neither_locked_versions_nor_the_locked_directory(store: LockedStore) -> None:
@@ -320,13 +326,13 @@ def test_date_requested_while_the_clock_was_ahead_is_honored(store: LockedStore)
 def test_listing_of_locked_versions_is_paged(store: LockedStore) -> None:
     written = [(path, store.put(path, parents=True).revision) for path in ("/b/d-", "/b/d/f", "/b/d/f", "/b/d0")]
     for top, expected in (("/", written), ("/b/d", written[1:3]), ("/b/d/f", written[1:3])):
-        page, cursor = store.reader.locked_versions(top, limit=1)
+        page, cursor = store.reader.run_query(read_locked_versions, top, limit=1)
         while cursor is not None:
-            more, cursor = store.reader.locked_versions(top, limit=1, cursor=cursor)
+            more, cursor = store.reader.run_query(read_locked_versions, top, limit=1, cursor=cursor)
             page += more
         assert [(one.stat.path, one.stat.revision) for one in page] == expected
     with pytest.raises(InvalidRequest):
-        store.reader.locked_versions("/b/d", limit=1, cursor="0/b/a")
+        store.reader.run_query(read_locked_versions, "/b/d", limit=1, cursor="0/b/a")
 
 
 def test_other_directories_need_no_query_for_object_lock(store: LockedStore) -> None:
@@ -349,7 +355,7 @@ def test_lock_requested_in_a_transaction_follows_the_move_of_its_directory(store
     writes = [CommitFile("/b/tmp/held", 1, b"1", parents=True, lock=HOLD), CommitFile("/b/tmp/plain", 1, b"2")]
     store.assert_rejected(Transaction([], [*writes, Rename("/b/tmp", "/out")]), Code.OBJECT_LOCK_NOT_ENABLED)
     store.must(Transaction([], [*writes, Rename("/b/tmp", "/b/d")]))
-    found = store.reader.locked_versions("/", limit=9)[0]
+    found = store.reader.run_query(read_locked_versions, "/", limit=9)[0]
     assert [(one.stat.path, one.lock.legal_hold) for one in found] == [("/b/d/held", True), ("/b/d/plain", False)]
 
 

@@ -32,6 +32,8 @@ from raftfs.server.state.commands import (
     Transaction,
     Undelete,
 )
+from raftfs.server.state.reads.entries import read_object_lock, stat_path
+from raftfs.server.state.reads.history import list_path_history
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
 from tests.server.state.driver import CheckedDriver
 from tests.server.state.object_lock.locked_store import DAY_MS, HOUR_MS, LockedStore
@@ -67,7 +69,7 @@ class RandomRun:
         rng = self.rng
         names = rng.choice((FILES, FILES, DIRECTORIES))
         file, source, target, data = rng.choice(FILES), rng.choice(names), rng.choice(names), rng.randbytes(3)
-        current = self.store.reader.stat(file)
+        current = self.store.reader.run_query(stat_path, file)
         sources = [SourceFile(file, current.revision if current else 0)]
         return rng.choice(
             [
@@ -130,7 +132,7 @@ class RandomRun:
         self.promises = {key: one for key, one in self.promises.items() if self.elapsed_ms < one.end_ms - 1000}
         listed = store.key_versions()
         for path in {path for path, _ in self.promises}:
-            page = store.reader.history(path, limit=1000)
+            page = store.reader.run_query(list_path_history, path, limit=1000)
             assert [one.stat.revision for one in page.entries if not one.stat.is_directory] == [
                 revision for each, revision in listed if each == path
             ]
@@ -142,7 +144,7 @@ class RandomRun:
         for (path, revision), promise in self.promises.items():
             assert (path, revision) in listed
             assert store.read(path, promise.at) == promise.data
-            assert store.reader.object_lock(store.stat(path, promise.at)) is not None
+            assert store.reader.run_query(read_object_lock, store.stat(path, promise.at)) is not None
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 60))])

@@ -25,6 +25,8 @@ from raftfs.server.state.commands import (
     Undelete,
 )
 from raftfs.server.state.queries.events import MovedOutOfWatchedTree
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.position import read_revision_at_time
 from tests.server.state.driver import Driver, open_test_machine
 
 EXPECTED_CHANGES: list[tuple[Command, Change]] = [
@@ -44,16 +46,16 @@ EXPECTED_CHANGES: list[tuple[Command, Change]] = [
 def test_each_command_produces_the_matching_change(driver: Driver) -> None:
     for revision, (command, change) in enumerate(EXPECTED_CHANGES, start=1):
         assert driver.do(command).revision == revision
-        assert driver.reader.events(revision - 1) == [(revision, revision - 1, driver.now_ms, [change])]
+        assert driver.reader.run_query(list_events, revision - 1) == [(revision, revision - 1, driver.now_ms, [change])]
     driver.do(MakeDirectory("/d/e", exist_ok=True))  # changes nothing
     driver.do(Remove("/nothing"))
     driver.reopen()
-    events = driver.reader.events(0)
+    events = driver.reader.run_query(list_events, 0)
     assert [event.changes for event in events] == [[change] for _, change in EXPECTED_CHANGES]
-    assert driver.reader.events(4) == events[4:]
-    assert driver.reader.events(len(EXPECTED_CHANGES)) == []
+    assert driver.reader.run_query(list_events, 4) == events[4:]
+    assert driver.reader.run_query(list_events, len(EXPECTED_CHANGES)) == []
     with pytest.raises(InvalidRequest, match="does not exist yet"):
-        driver.reader.events(len(EXPECTED_CHANGES) + 1)
+        driver.reader.run_query(list_events, len(EXPECTED_CHANGES) + 1)
 
 
 def test_command_with_several_revisions_is_one_event(driver: Driver) -> None:
@@ -62,39 +64,41 @@ def test_command_with_several_revisions_is_one_event(driver: Driver) -> None:
         driver.do(CommitFile(f"/d/{name}", 0, data=b"", parents=True))
     driver.do(Copy("/d", "/e"))
     assert driver.machine.revision == 6
-    (event,) = driver.reader.events(3)
+    (event,) = driver.reader.run_query(list_events, 3)
     assert (event.since, event.revision) == (3, 6)
-    assert [driver.reader.events(since) for since in (4, 5, 6)] == [[event], [event], []]
+    assert [driver.reader.run_query(list_events, since) for since in (4, 5, 6)] == [[event], [event], []]
 
 
 def test_event_pages_are_contiguous_and_limited_in_size(driver: Driver) -> None:
     number = limits.EVENTS_PAGE_MAX + 10
     for count in range(number):
         driver.put("/f", b"%d" % count)
-    first = driver.reader.events(0)
-    assert [event.revision for event in first + driver.reader.events(first[-1].revision)] == [*range(1, number + 1)]
+    first = driver.reader.run_query(list_events, 0)
+    assert [event.revision for event in first + driver.reader.run_query(list_events, first[-1].revision)] == [
+        *range(1, number + 1)
+    ]
     long = "/" + "/".join(["x" * 250] * 16)
     for _ in range(30):
         driver.put(long, b"", parents=True)
-    assert 0 < len(driver.reader.events(number)) < 30, "a page has a size, too"
+    assert 0 < len(driver.reader.run_query(list_events, number)) < 30, "a page has a size, too"
 
 
 def test_events_are_pruned_by_count_and_by_age(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(open_test_machine, events_max=3, events_min=0)) as driver:
         for name in "abcde":
             driver.put(f"/{name}")
-        assert [event.revision for event in driver.reader.events(2)] == [3, 4, 5]
+        assert [event.revision for event in driver.reader.run_query(list_events, 2)] == [3, 4, 5]
         with pytest.raises(Pruned, match="revision 1"):
-            driver.reader.events(1)
+            driver.reader.run_query(list_events, 1)
         driver.now_ms += limits.EVENT_AGE_MS_MAX + 10
         driver.do(Remove("/nothing"))
-        assert driver.reader.events(5) == []
+        assert driver.reader.run_query(list_events, 5) == []
         with pytest.raises(Pruned):
-            driver.reader.events(4)
+            driver.reader.run_query(list_events, 4)
         driver.put("/f")
-        assert [event.revision for event in driver.reader.events(5)] == [6]
+        assert [event.revision for event in driver.reader.run_query(list_events, 5)] == [6]
         with pytest.raises(Pruned):
-            driver.reader.events(4)
+            driver.reader.run_query(list_events, 4)
 
 
 def test_newest_events_are_retained_regardless_of_age(tmp_path: Path) -> None:
@@ -104,9 +108,9 @@ def test_newest_events_are_retained_regardless_of_age(tmp_path: Path) -> None:
             driver.put(f"/{name}")
         driver.now_ms += 2 * limits.EVENT_AGE_MS_MAX
         driver.do(Remove("/nothing"))
-        assert [event.revision for event in driver.reader.events(3)] == [4, 5]
+        assert [event.revision for event in driver.reader.run_query(list_events, 3)] == [4, 5]
         with pytest.raises(Pruned):
-            driver.reader.events(2)
+            driver.reader.run_query(list_events, 2)
 
 
 def directory_change(kind: str, source: str, target: str, *, replaced: bool = False) -> Change:
@@ -142,16 +146,18 @@ def test_watch_of_a_subtree_reveals_no_paths_outside_it() -> None:
 
 def test_revision_at_maps_event_times_to_revisions(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(open_test_machine, events_min=0)) as driver:
-        assert driver.reader.revision_at_time(0) == 0
+        assert driver.reader.run_query(read_revision_at_time, 0) == 0
         for name in "abc":
             driver.put(f"/{name}/{name}", parents=True)
-        times = {event.revision: event.time_ms for event in driver.reader.events(0)}
-        assert {revision: driver.reader.revision_at_time(time_ms) for revision, time_ms in times.items()} == {
-            r: r for r in times
-        }
-        assert driver.reader.revision_at_time(min(times.values()) - 1) == 0
-        assert driver.reader.revision_at_time(driver.now_ms + 1000) == max(times)
+        times = {event.revision: event.time_ms for event in driver.reader.run_query(list_events, 0)}
+        assert {
+            revision: driver.reader.run_query(read_revision_at_time, time_ms) for revision, time_ms in times.items()
+        } == {r: r for r in times}
+        assert driver.reader.run_query(read_revision_at_time, min(times.values()) - 1) == 0
+        assert driver.reader.run_query(read_revision_at_time, driver.now_ms + 1000) == max(times)
         driver.now_ms += limits.EVENT_AGE_MS_MAX + 10
         driver.do(Remove("/nothing"))
-        assert driver.reader.revision_at_time(driver.now_ms - 1000) == max(times), "nothing has changed since"
-        assert driver.reader.revision_at_time(max(times.values())) == 0, "the beginning of their minute"
+        assert driver.reader.run_query(read_revision_at_time, driver.now_ms - 1000) == max(times), (
+            "nothing has changed since"
+        )
+        assert driver.reader.run_query(read_revision_at_time, max(times.values())) == 0, "the beginning of their minute"

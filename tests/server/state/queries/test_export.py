@@ -24,6 +24,9 @@ from raftfs.server.state.commands import (
     UploadChunk,
 )
 from raftfs.server.state.queries.export import SubtreeExport
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
+from raftfs.server.state.reads.exports import export_subtree
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.storage import schema
 from raftfs.server.state.tables import namespace
 from tests.server.state.driver import CheckedDriver, Driver, chunk, without_directory_times
@@ -64,7 +67,7 @@ def export_all(tree: Driver, path: str = "/", *, limit: int = 1000, **query: obj
     found: list[ExportedEntry] = []
     cursor = None
     while True:
-        page = tree.reader.export(path, limit=limit, cursor=cursor, **query)  # type: ignore[arg-type]
+        page = tree.reader.run_query(export_subtree, path, limit=limit, cursor=cursor, **query)  # type: ignore[arg-type]
         assert len(page.entries) <= limit
         found += without_times(page.entries)
         cursor = page.next
@@ -100,14 +103,14 @@ def test_export_includes_small_file_data_only_if_changed_after_since(tree: Drive
 @pytest.mark.parametrize("limit", [1, 2, 3, 1000])
 def test_all_pages_show_the_revision_of_the_first(tree: Driver, limit: int) -> None:
     before, revision = export_all(tree), tree.machine.revision
-    page = tree.reader.export("/", limit=limit)
+    page = tree.reader.run_query(export_subtree, "/", limit=limit)
     found = list(page.entries)
     while page.next is not None:
         tree.do(Rename("/a", "/b"))
         tree.put("/b/small", b"other bytes")
         tree.do(Remove("/large"))
         tree.do(Rename("/b", "/a"))
-        page = tree.reader.export("/", limit=limit, cursor=page.next)
+        page = tree.reader.run_query(export_subtree, "/", limit=limit, cursor=page.next)
         assert page.revision == revision
         found += page.entries
     assert without_times(found) == before == export_all(tree, revision=revision)
@@ -153,22 +156,22 @@ def test_export_is_complete_when_small_files_need_several_queries(driver: Driver
 
 def test_invalid_path_limit_revision_or_cursor_is_rejected(tree: Driver) -> None:
     with pytest.raises(NotFound):
-        tree.reader.export("/gone", limit=1)
+        tree.reader.run_query(export_subtree, "/gone", limit=1)
     for limit in (0, 10_001):
         with pytest.raises(InvalidRequest):
-            tree.reader.export("/", limit=limit)
+            tree.reader.run_query(export_subtree, "/", limit=limit)
     with pytest.raises(InvalidRequest):
-        tree.reader.export("/", limit=1, revision=tree.machine.revision + 1)
-    of_a_list = tree.reader.list("/", limit=1, recursive=True).next
-    of_another = tree.reader.export("/a", limit=1).next
+        tree.reader.run_query(export_subtree, "/", limit=1, revision=tree.machine.revision + 1)
+    of_a_list = tree.reader.run_query(list_entries, "/", limit=1, recursive=True).next
+    of_another = tree.reader.run_query(export_subtree, "/a", limit=1).next
     for cursor in (of_a_list, of_another, "nonsense", ""):
         with pytest.raises(InvalidRequest):
-            tree.reader.export("/", limit=1, cursor=cursor)
-    ours = tree.reader.export("/", limit=1).next
+            tree.reader.run_query(export_subtree, "/", limit=1, cursor=cursor)
+    ours = tree.reader.run_query(export_subtree, "/", limit=1).next
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/", limit=1, recursive=True, cursor=ours)
+        tree.reader.run_query(list_entries, "/", limit=1, recursive=True, cursor=ours)
     with pytest.raises(InvalidRequest):
-        tree.reader.export("/", limit=1, cursor=ours, revision=0)
+        tree.reader.run_query(export_subtree, "/", limit=1, cursor=ours, revision=0)
 
 
 def test_export_at_an_old_revision_matches_the_export_taken_then(tmp_path: Path) -> None:
@@ -203,7 +206,7 @@ def test_appends_compacted_between_two_pages_are_exported_once(driver: Driver) -
         page = SubtreeExport("/", revision, revision, None, SMALL_PAGE_BYTES).read(db, root, cursor, 100)
         if not found:
             found, cursor = list(page.entries), page.next
-            tail = driver.reader.find_compactable_inline_bytes(driver.stat("/log").inode, size)
+            tail = driver.reader.run_query(find_compactable_inline_bytes, driver.stat("/log").inode, size)
             assert tail is not None
             driver.do(CompactAppends(tail.content, tail.offset, ChunkRef(blake3(tail.data).digest(), len(tail.data))))
             continue

@@ -11,6 +11,8 @@ from hypothesis import strategies as st
 
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename, SetMetadata
+from raftfs.server.state.reads.history import list_key_history
+from raftfs.server.state.reads.listings import list_entries, list_key_page
 from tests.server.state.driver import CheckedDriver, Driver
 
 NAMES = st.text("a-/0\u00e9", min_size=1, max_size=3).filter(lambda name: "/" not in name)
@@ -22,7 +24,7 @@ def list_all_keys(driver: Driver, limit: int = 100, top: str = "/top", **options
     """Return the keys of all pages, relative to ``top``."""
     found, after = list[str](), options.pop("after", None)
     while True:
-        page = driver.reader.list_keys(top, limit=limit, after=after, **options).with_stats()  # type: ignore[arg-type]
+        page = driver.reader.run_query(list_key_page, top, limit=limit, after=after, **options).with_stats()  # type: ignore[arg-type]
         found += [one.path[len(top) + 1 :] + ("/" if one.is_directory else "") for one in page.entries]
         if page.next is None:
             return found
@@ -50,7 +52,7 @@ def test_key_listing_of_a_random_tree_matches_sorted_keys(
         shared.put(f"/top/{name}", parents=True)  # rejected if an ancestor is a file
     for name in folders:
         shared.do(MakeDirectory(f"/top/{name}", parents=True))
-    entries = shared.reader.list("/top", limit=1000, recursive=True).entries
+    entries = shared.reader.run_query(list_entries, "/top", limit=1000, recursive=True).entries
     files = {one.path[5:] for one in entries if not one.is_directory}
     directories = {one.path[5:] for one in entries if one.is_directory}
     empty = {name for name in directories if not any(one.path[5:].startswith(f"{name}/") for one in entries)}
@@ -74,17 +76,21 @@ def test_directory_is_a_key_only_if_it_is_empty_or_has_metadata(driver: Driver) 
     driver.do(MakeDirectory("/top/empty"))
     driver.do(SetMetadata("/top/kept", {"k": "v"}))
     assert list_all_keys(driver, recursive=True) == ["empty/", "full/file", "kept/", "kept/file"]
-    assert [one.path for one in driver.reader.list_keys("/top/kept", limit=5, recursive=True).with_stats().entries] == [
+    assert [
+        one.path
+        for one in driver.reader.run_query(list_key_page, "/top/kept", limit=5, recursive=True).with_stats().entries
+    ] == [
         "/top/kept",
         "/top/kept/file",
     ]
     assert [
-        one.path for one in driver.reader.list_keys("/top/empty", limit=5, recursive=False).with_stats().entries
+        one.path
+        for one in driver.reader.run_query(list_key_page, "/top/empty", limit=5, recursive=False).with_stats().entries
     ] == ["/top/empty"]
     with pytest.raises(NotFound):
-        driver.reader.list_keys("/none", limit=5, recursive=True)
+        driver.reader.run_query(list_key_page, "/none", limit=5, recursive=True)
     with pytest.raises(NotADirectory):
-        driver.reader.list_keys("/top/full/file", limit=5, recursive=True)
+        driver.reader.run_query(list_key_page, "/top/full/file", limit=5, recursive=True)
 
 
 def test_keys_can_be_listed_at_an_old_revision(driver: Driver) -> None:
@@ -108,18 +114,18 @@ def test_key_history_lists_deleted_replaced_and_renamed_files_at_any_page_size(d
     for limit in range(1, 8):
         found, after, before = list[tuple[str, int]](), "", None
         while True:
-            page = driver.reader.key_history("/top", limit=limit, after=after, before=before)
+            page = driver.reader.run_query(list_key_history, "/top", limit=limit, after=after, before=before)
             found += [(one.stat.path[5:], one.stat.size) for one in page.entries]
             if page.after is None:
                 break
             assert len(page.entries) == limit
             after, before = page.after, page.before
         assert found == expected, limit
-    removed = [one.removed for one in driver.reader.key_history("/top", limit=10).entries]
+    removed = [one.removed for one in driver.reader.run_query(list_key_history, "/top", limit=10).entries]
     assert removed == [True, True, True, False, False, True]
-    removals = driver.reader.key_history("/top", limit=10).removals
+    removals = driver.reader.run_query(list_key_history, "/top", limit=10).removals
     assert [one.path[5:] for one in removals] == ["a", "a-b", "a/b", "c"]
-    only = driver.reader.key_history("/top", limit=10, prefix="a-")
+    only = driver.reader.run_query(list_key_history, "/top", limit=10, prefix="a-")
     assert [one.stat.path for one in only.entries] == ["/top/a-b"]
 
 
@@ -133,7 +139,7 @@ def test_key_history_lists_only_current_directory_keys(driver: Driver) -> None:
     for limit in (1, 2, 9):
         found, after = list[str](), ""
         while True:
-            page = driver.reader.key_history("/top", limit=limit, after=after)
+            page = driver.reader.run_query(list_key_history, "/top", limit=limit, after=after)
             found += [one.stat.path[5:] for one in page.entries]
             if page.after is None:
                 break
@@ -145,6 +151,6 @@ def test_key_history_terminates_for_directories_that_once_contained_each_other(d
     driver.put("/top/a/b/f", b"1", parents=True)
     driver.do(Rename("/top/a/b", "/top/b"))
     driver.do(Rename("/top/a", "/top/b/a"))
-    page = driver.reader.key_history("/top", limit=10)
+    page = driver.reader.run_query(list_key_history, "/top", limit=10)
     assert [one.stat.path for one in page.entries] == ["/top/a/b/f", "/top/b/a", "/top/b/f"]
     assert page.after is None

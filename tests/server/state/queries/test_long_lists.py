@@ -9,6 +9,7 @@ import pytest
 
 from raftfs.limits import PAGE_ENTRIES_DEFAULT
 from raftfs.server.state.commands import MakeDirectory, Page
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.state.driver import Driver
 
 ENTRIES = 200_000
@@ -47,7 +48,7 @@ def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
     long.reader._db.set_progress_handler(lambda: steps.append(steps.pop() + 1), INSTRUCTIONS_PER_STEP)
     costs = []
     while True:
-        page: Page = long.reader.list("/d", limit=PAGE_ENTRIES_DEFAULT, cursor=cursor)
+        page: Page = long.reader.run_query(list_entries, "/d", limit=PAGE_ENTRIES_DEFAULT, cursor=cursor)
         costs.append(steps[0])
         steps[0] = 0
         names += len(page.entries)
@@ -62,11 +63,11 @@ def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
 
 
 def test_memory_use_of_a_page_is_bounded(long: Driver) -> None:
-    cursor = long.reader.list("/d", limit=PAGE_ENTRIES_DEFAULT).next
+    cursor = long.reader.run_query(list_entries, "/d", limit=PAGE_ENTRIES_DEFAULT).next
     tracemalloc.start()
     try:
         for _ in range(5):
-            cursor = long.reader.list("/d", limit=PAGE_ENTRIES_DEFAULT, cursor=cursor).next
+            cursor = long.reader.run_query(list_entries, "/d", limit=PAGE_ENTRIES_DEFAULT, cursor=cursor).next
         assert tracemalloc.get_traced_memory()[1] < PAGE_MEMORY_BYTES_MAX
     finally:
         tracemalloc.stop()

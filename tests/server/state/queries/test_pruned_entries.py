@@ -6,6 +6,8 @@ import pytest
 
 from raftfs.errors import Pruned
 from raftfs.server.state.commands import Prune, Remove, SetMetadata, SetSettings, Stat
+from raftfs.server.state.reads.exports import export_subtree
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.namespace import PRUNED_REVISION
 from tests.server.state.driver import Driver
 
@@ -36,11 +38,18 @@ def known(entries: list[Stat]) -> list[tuple[str, bool]]:
 @pytest.mark.parametrize("tops", [(), ("/d/a", "/d/busy", "/d/recreated", "/d/z", "/e")])
 def test_listing_continues_after_pruned_entries(driver: Driver, revision: int, limit: int, tops: tuple[str]) -> None:
     with pytest.raises(Pruned):
-        driver.reader.list("/", limit=limit, recursive=True, revision=revision, tops=tops)
+        driver.reader.run_query(list_entries, "/", limit=limit, recursive=True, revision=revision, tops=tops)
     entries, cursor = [], None
     while not entries or cursor is not None:
-        page = driver.reader.list(
-            "/", limit=limit, cursor=cursor, recursive=True, revision=revision, tops=tops, placeholders=True
+        page = driver.reader.run_query(
+            list_entries,
+            "/",
+            limit=limit,
+            cursor=cursor,
+            recursive=True,
+            revision=revision,
+            tops=tops,
+            placeholders=True,
         )
         entries += page.entries
         cursor = page.next
@@ -52,11 +61,13 @@ def test_listing_continues_after_pruned_entries(driver: Driver, revision: int, l
 def test_export_continues_after_pruned_entries(driver: Driver, revision: int, limit: int) -> None:
     entries, cursor = [], None
     while not entries or cursor is not None:
-        page = driver.reader.export("/d", limit=limit, cursor=cursor, revision=revision, since=0, placeholders=True)
+        page = driver.reader.run_query(
+            export_subtree, "/d", limit=limit, cursor=cursor, revision=revision, since=0, placeholders=True
+        )
         entries += page.entries
         cursor = page.next
     assert known([one.stat for one in entries]) == [*KNOWN.items()][:-1]
     assert [one.data for one in entries] == [None, b"old", None, None, b"old"]
     for path in ("/d/busy", "/d/recreated", "/d/recreated/below"):
         with pytest.raises(Pruned):
-            driver.reader.export(path, limit=limit, revision=revision, placeholders=True)
+            driver.reader.run_query(export_subtree, path, limit=limit, revision=revision, placeholders=True)

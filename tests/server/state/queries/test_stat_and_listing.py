@@ -9,6 +9,8 @@ from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state.commands import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
 from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.state.driver import Driver, without_directory_times
 
 
@@ -21,16 +23,16 @@ def tree(driver: Driver) -> Driver:
 
 def test_stat_and_open_return_none_for_a_missing_path(tree: Driver) -> None:
     for path in ("/none", "/none/none", "/c/below-a-file", "/a/b/none"):
-        assert tree.reader.stat(path) is None
-        assert tree.reader.open(path) is None
-        assert tree.reader.stat(path, 1) is None
+        assert tree.reader.run_query(stat_path, path) is None
+        assert tree.reader.run_query(open_version, path) is None
+        assert tree.reader.run_query(stat_path, path, 1) is None
 
 
 def test_root_is_a_directory_at_revision_0(driver: Driver) -> None:
     stat = driver.stat("/")
     assert (stat.is_directory, stat.revision, stat.path) == (True, 0, "/")
     with pytest.raises(IsADirectory):
-        driver.reader.open("/")
+        driver.reader.run_query(open_version, "/")
 
 
 def test_path_can_be_read_at_each_old_revision(driver: Driver) -> None:
@@ -40,7 +42,7 @@ def test_path_can_be_read_at_each_old_revision(driver: Driver) -> None:
     driver.put("/f", b"4")
     driver.do(SetMetadata("/f", {"k": "v"}))
     driver.do(Remove("/f"))
-    assert [driver.reader.stat("/f", revision) is not None for revision in range(7)] == [
+    assert [driver.reader.run_query(stat_path, "/f", revision) is not None for revision in range(7)] == [
         False,
         True,
         True,
@@ -81,11 +83,11 @@ def test_old_revisions_are_readable_below_renamed_and_replaced_directories(tree:
 @pytest.mark.parametrize("revision", [-1, 6, 2**70])
 def test_nonexistent_revision_is_rejected(tree: Driver, revision: int) -> None:
     assert tree.machine.revision == 5
-    for read in (tree.reader.stat, tree.reader.open):
+    for read in (stat_path, open_version):
         with pytest.raises(InvalidRequest):
-            read("/c", revision)
+            tree.reader.run_query(read, "/c", revision)
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/", limit=1, revision=revision)
+        tree.reader.run_query(list_entries, "/", limit=1, revision=revision)
 
 
 def test_listing_is_depth_first_with_names_in_byte_order(tree: Driver) -> None:
@@ -103,13 +105,13 @@ def test_pages_concatenate_to_the_full_listing(tree: Driver, limit: int, recursi
 
 
 def test_full_last_page_has_no_next_cursor(tree: Driver) -> None:
-    assert tree.reader.list("/", limit=3).next is None
+    assert tree.reader.run_query(list_entries, "/", limit=3).next is None
 
 
 @pytest.mark.parametrize("recursive", [False, True])
 def test_later_pages_show_the_revision_of_the_first(tree: Driver, recursive: bool) -> None:
     whole = tree.all_entries("/", recursive=recursive)
-    page = tree.reader.list("/", limit=1, recursive=recursive)
+    page = tree.reader.run_query(list_entries, "/", limit=1, recursive=recursive)
     seen = page.entries
     changes = [
         Remove("/c"),
@@ -123,21 +125,23 @@ def test_later_pages_show_the_revision_of_the_first(tree: Driver, recursive: boo
     while page.next is not None:
         if changes:
             tree.do(changes.pop(0))
-        page = tree.reader.list("/", limit=1, recursive=recursive, cursor=page.next)
+        page = tree.reader.run_query(list_entries, "/", limit=1, recursive=recursive, cursor=page.next)
         seen += page.entries
     assert without_directory_times(seen) == without_directory_times(whole)
 
 
 def test_cursor_stays_valid_after_the_directory_is_deleted(tree: Driver) -> None:
-    page = tree.reader.list("/a", limit=1)
+    page = tree.reader.run_query(list_entries, "/a", limit=1)
     tree.do(Remove("/a", recursive=True))
-    assert [stat.path for stat in tree.reader.list("/a", limit=9, cursor=page.next).entries] == ["/a/zero.py"]
+    assert [stat.path for stat in tree.reader.run_query(list_entries, "/a", limit=9, cursor=page.next).entries] == [
+        "/a/zero.py"
+    ]
     with pytest.raises(NotFound):
-        tree.reader.list("/a", limit=9)
+        tree.reader.run_query(list_entries, "/a", limit=9)
 
 
 def test_cursor_of_another_listing_is_rejected(tree: Driver) -> None:
-    cursor = tree.reader.list("/a", limit=1, recursive=True).next
+    cursor = tree.reader.run_query(list_entries, "/a", limit=1, recursive=True).next
     assert cursor is not None
     for path, query in (
         ("/", {"recursive": True}),
@@ -146,38 +150,42 @@ def test_cursor_of_another_listing_is_rejected(tree: Driver) -> None:
         ("/a", {"recursive": True, "revision": 1}),
     ):
         with pytest.raises(InvalidRequest):
-            tree.reader.list(path, limit=1, cursor=cursor, **query)
-    assert tree.reader.list("/a", limit=1, recursive=True, cursor=cursor, revision=tree.machine.revision).entries
+            tree.reader.run_query(list_entries, path, limit=1, cursor=cursor, **query)
+    assert tree.reader.run_query(
+        list_entries, "/a", limit=1, recursive=True, cursor=cursor, revision=tree.machine.revision
+    ).entries
 
 
 @pytest.mark.parametrize("cursor", ["", "x", "!!!!", "\u00e9", "kA==", "AAAA" * 50, "gA"])
 def test_malformed_cursor_is_rejected(tree: Driver, cursor: str) -> None:
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/a", limit=1, cursor=cursor)
+        tree.reader.run_query(list_entries, "/a", limit=1, cursor=cursor)
 
 
 @pytest.mark.parametrize(("revision", "last"), [(5, []), (99, ["b"]), (-1, ["b"])])
 def test_forged_cursor_is_rejected(tree: Driver, revision: int, last: list[str]) -> None:
     query = ListingQuery("/a", True, None)
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/a", limit=1, recursive=True, cursor=encode_listing_cursor(query, revision, last))
+        tree.reader.run_query(
+            list_entries, "/a", limit=1, recursive=True, cursor=encode_listing_cursor(query, revision, last)
+        )
 
 
 def test_listing_resumes_after_an_entry_that_does_not_exist(tree: Driver) -> None:
     cursor = encode_listing_cursor(ListingQuery("/a", True, None), tree.machine.revision, ["", "x"])
-    continued = tree.reader.list("/a", limit=100, recursive=True, cursor=cursor)
-    assert continued.entries == tree.reader.list("/a", limit=100, recursive=True).entries != []
+    continued = tree.reader.run_query(list_entries, "/a", limit=100, recursive=True, cursor=cursor)
+    assert continued.entries == tree.reader.run_query(list_entries, "/a", limit=100, recursive=True).entries != []
 
 
 def test_listing_rejects_a_file_a_missing_path_and_an_invalid_limit(tree: Driver) -> None:
     with pytest.raises(NotADirectory):
-        tree.reader.list("/c", limit=1)
+        tree.reader.run_query(list_entries, "/c", limit=1)
     for path in ("/none", "/c/x"):
         with pytest.raises(NotFound):
-            tree.reader.list(path, limit=1)
+            tree.reader.run_query(list_entries, path, limit=1)
     for limit in (0, -1, limits.PAGE_ENTRIES_MAX + 1):
         with pytest.raises(InvalidRequest):
-            tree.reader.list("/", limit=limit)
+            tree.reader.run_query(list_entries, "/", limit=limit)
 
 
 def test_large_directory_is_paginated(driver: Driver) -> None:
@@ -231,12 +239,12 @@ def test_glob_selects_the_matching_paths(
 @pytest.mark.parametrize("glob", ["", "x" * 1025])
 def test_empty_or_overlong_glob_is_rejected(tree: Driver, glob: str) -> None:
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/", limit=1, glob=glob)
+        tree.reader.run_query(list_entries, "/", limit=1, glob=glob)
 
 
 def test_glob_with_a_slash_requires_a_recursive_listing(tree: Driver) -> None:
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/", limit=1, glob="a/*")
+        tree.reader.run_query(list_entries, "/", limit=1, glob="a/*")
 
 
 def test_pathological_glob_does_not_backtrack_exponentially() -> None:
@@ -263,10 +271,10 @@ def test_page_with_few_matches_ends_early(driver: Driver) -> None:
         " INSERT INTO dirent SELECT ?, printf('%06d', i), ?, 1 FROM n",
         (count, directory.inode, file.inode),
     )
-    first = driver.reader.list("/d", limit=10, glob=f"*{count - 1}")
+    first = driver.reader.run_query(list_entries, "/d", limit=10, glob=f"*{count - 1}")
     assert first.entries == []
     assert first.next is not None
-    second = driver.reader.list("/d", limit=10, glob=f"*{count - 1}", cursor=first.next)
+    second = driver.reader.run_query(list_entries, "/d", limit=10, glob=f"*{count - 1}", cursor=first.next)
     assert [stat.path for stat in second.entries] == [f"/d/{count - 1:06}"]
     assert second.next is None
 
@@ -297,7 +305,7 @@ def test_read_transaction_does_not_see_concurrent_writes(driver: Driver) -> None
 
 def test_read_transaction_ends_after_an_error(driver: Driver) -> None:
     with pytest.raises(NotFound), driver.reader.transaction():
-        driver.reader.list("/none", limit=1)
+        driver.reader.run_query(list_entries, "/none", limit=1)
     driver.put("/f", b"2")
     assert driver.read("/f") == b"2"
 

@@ -60,6 +60,12 @@ from raftfs.server.state.commands import (
     encode,
 )
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.chunks import chunks_by_digest, chunks_in_sequence_order, is_chunk_referenced
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.history import list_key_history, list_path_history
+from raftfs.server.state.reads.housekeeping import needs_pruning
+from raftfs.server.state.reads.listings import list_entries
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.tables.patches import find_unpatched_chunks
 from tests.server.state.driver import CheckedDriver, chunk, open_test_machine
@@ -351,7 +357,7 @@ class Comparison(RuleBasedStateMachine):
     def compact_appends(self, number: int, percents: int) -> None:
         """Convert inline bytes to a chunk, as a leader does when they accumulate."""
         stat = self.driver.stat(self.pick(self.files, number))
-        found = self.driver.reader.find_compactable_inline_bytes(stat.inode, stat.size * percents // 100)
+        found = self.driver.reader.run_query(find_compactable_inline_bytes, stat.inode, stat.size * percents // 100)
         if found is not None:
             ref = ChunkRef(blake3(found.data).digest(), len(found.data))
             self.compacted[ref] = found.data
@@ -361,7 +367,7 @@ class Comparison(RuleBasedStateMachine):
     @rule(number=picks, to=picks, first=picks, also_own=st.booleans())
     def compose(self, number: int, to: int, first: int, also_own: bool) -> None:
         """Copy a chunk of a file into an upload, optionally followed by one of the upload's own chunks."""
-        found = self.driver.reader.open(self.pick(self.files, number))
+        found = self.driver.reader.run_query(open_version, self.pick(self.files, number))
         upload = sorted(self.model.uploads)[to % len(self.model.uploads)]
         ranges, copied = [], ()
         for content in (found.content, upload) if also_own else (found.content,):
@@ -410,7 +416,7 @@ class Comparison(RuleBasedStateMachine):
         """Run one prune step or, with ``whole``, all that are due."""
         self.model.now_ms += wait_ms
         while True:
-            due = self.driver.reader.is_prune_due(self.model.now_ms)
+            due = self.driver.reader.run_query(needs_pruning, self.model.now_ms)
             (result,) = self.driver.apply_entry(encode(Envelope(Prune(), self.model.now_ms)))
             assert (result.code, result.revision, result.pruned > 0) == (Code.OK, self.model.revision, due), result
             self.model.expire_snapshots()
@@ -437,12 +443,12 @@ class Comparison(RuleBasedStateMachine):
             return
         tree = self.model.history[self.model.shown_revision(revision)]
         expected = [path for path in sorted_paths(tree) if path and (recursive or len(path) == 1)]
-        page = self.driver.reader.list("/", limit=limit, recursive=recursive, revision=revision)
+        page = self.driver.reader.run_query(list_entries, "/", limit=limit, recursive=recursive, revision=revision)
         pages: list[Page] = [page]
         if batch:
             self.entry(batch)
         while page.next is not None:
-            page = self.driver.reader.list("/", limit=limit, recursive=recursive, cursor=page.next)
+            page = self.driver.reader.run_query(list_entries, "/", limit=limit, recursive=recursive, cursor=page.next)
             pages.append(page)
         assert [split(stat.path) for page in pages for stat in page.entries] == expected
         assert {page.revision for page in pages} == {revision}
@@ -459,10 +465,12 @@ class Comparison(RuleBasedStateMachine):
         applied = self.driver.reader.applied_position()
         assert applied.revision == self.driver.machine.revision == self.model.revision
         self.compare_tree(None)
-        held = {ref for _, ref in self.driver.reader.chunks_in_sequence_order(0, 100)}
-        assert held == set(self.driver.reader.chunks_by_digest(b"", 100))
+        held = {ref for _, ref in self.driver.reader.run_query(chunks_in_sequence_order, 0, 100)}
+        assert held == set(self.driver.reader.run_query(chunks_by_digest, b"", 100))
         self.compare_quotas()
-        assert all(self.driver.reader.is_chunk_referenced(chunk(n).digest) == (chunk(n) in held) for n in (1, 2, 3))
+        assert all(
+            self.driver.reader.run_query(is_chunk_referenced, chunk(n).digest) == (chunk(n) in held) for n in (1, 2, 3)
+        )
         for number in range(self.model.last_upload + 2):
             upload, expected = self.driver.reader.run_query(load_upload, number), self.model.uploads.get(number)
             assert (upload is None) == (expected is None)
@@ -524,12 +532,12 @@ class Comparison(RuleBasedStateMachine):
     def check_versions(self) -> None:
         """Assert that every version in a path's history can be read."""
         for path in map(joined_path, sorted_paths(self.model.tree)):
-            for version in self.driver.reader.history(path, limit=1_000).entries:
+            for version in self.driver.reader.run_query(list_path_history, path, limit=1_000).entries:
                 assert self.driver.stat(path, version.at) == version.stat
 
     def compare_key_history(self) -> None:
         """Assert that the history of all files lists nothing that was forgotten, and everything else not pruned."""
-        page = self.driver.reader.key_history("/", limit=10_000)
+        page = self.driver.reader.run_query(list_key_history, "/", limit=10_000)
         assert page.after is None
         versions = [
             (split(one.stat.path), one.stat.revision, one.since) for one in page.entries if one.stat.content_type
@@ -575,7 +583,7 @@ class Comparison(RuleBasedStateMachine):
         self.compare_path("/", revision, tree)
 
     def compare_path(self, path: str, revision: int | None, tree: dict[Names, ModelEntry]) -> None:
-        stat, node = self.driver.reader.stat(path, revision), tree.get(split(path))
+        stat, node = self.driver.reader.run_query(stat_path, path, revision), tree.get(split(path))
         assert (stat is None) == (node is None), (path, revision)
         if stat is not None and node is not None:
             self.compare_stat(stat, path, node)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from raftfs.errors import Pruned
 from raftfs.server.state import Change, Event, Reader, changes_seen_under_prefix
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.listings import list_entries
 from tests.server.state.reference_model.entries import ModelEntry, Names, split
 
 Shape = tuple[bool, int]
@@ -20,7 +23,7 @@ class Mirror:
 
     def follow(self, reader: Reader) -> None:
         """Apply the events that have occurred since the last call."""
-        while events := reader.events(self.revision):
+        while events := reader.run_query(list_events, self.revision):
             for event in events:
                 assert event.since == self.revision < event.revision, "an event is missing, or comes twice"
                 try:
@@ -86,9 +89,9 @@ class Mirror:
         """List a subtree, as a watcher must when an event does not include a directory's entries."""
         self._drop(names)
         path = "/" + "/".join(names)
-        stat = reader.stat(path, revision)
+        stat = reader.run_query(stat_path, path, revision)
         found = [] if stat is None else [stat]
         if stat is not None and stat.is_directory:
-            found += reader.list(path, limit=1_000, recursive=True, revision=revision).entries
+            found += reader.run_query(list_entries, path, limit=1_000, recursive=True, revision=revision).entries
         for each in found:
             self._put(split(each.path), (each.is_directory, each.size))

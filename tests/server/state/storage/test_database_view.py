@@ -12,6 +12,7 @@ import pytest
 
 from raftfs.errors import CorruptData
 from raftfs.server.state import Reader
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.storage.database_view import DatabaseView
 from raftfs.server.state.storage.page_checksums import sidecar_path
 from tests.server.state.driver import Driver
@@ -45,7 +46,7 @@ def viewing(driver: Driver) -> Iterator[tuple[DatabaseView, Reader]]:
 
 
 def read(reader: Reader, path: str) -> bytes | None:
-    found = reader.open(path)
+    found = reader.run_query(open_version, path)
     return None if found is None else found.data
 
 

@@ -20,6 +20,7 @@ from raftfs.server.state.commands import (
     encode,
     omit_unused_fields,
 )
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.idempotency import load_stored_result
 from tests.server.state.driver import Driver, chunk
 
@@ -51,7 +52,7 @@ def test_key_reused_for_another_request_is_rejected(driver: Driver) -> None:
     driver.do(MakeDirectory("/a"), key="k", fingerprint=b"one")
     result = driver.do(MakeDirectory("/b"), key="k", fingerprint=b"two")
     assert (result.code, result.replayed) == (Code.KEY_REUSED, False)
-    assert driver.reader.stat("/b") is None
+    assert driver.reader.run_query(stat_path, "/b") is None
     assert driver.do(MakeDirectory("/a"), key="k", fingerprint=b"one").replayed
 
 

@@ -30,6 +30,9 @@ from raftfs.server.state.commands import (
     SwitchFormat,
     encode,
 )
+from raftfs.server.state.reads.contents import verify_packed_contents
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.packs import PackLocation
 from raftfs.server.state.storage.repacking import DiskPressure
@@ -163,7 +166,7 @@ def test_pack_corruption_is_reported_with_file_and_offset(driver: Driver) -> Non
     message = rf"{path.name} is corrupt at offset 3008"
     with pytest.raises(CorruptData, match=message):
         driver.read("/b")
-    last, size, errors = driver.reader.verify_packed_contents(0)
+    last, size, errors = driver.reader.run_query(verify_packed_contents, 0)
     assert (last, size, len(errors)) == (None, 6_000, 1)
     assert errors[0].detail.endswith(message)
     assert not copy_database(driver.path, driver.path.with_name("copy.db"))
@@ -189,7 +192,7 @@ def test_corruption_in_the_newest_pack_bytes_does_not_prevent_startup(driver: Dr
 
 def test_compacting_part_of_a_corrupt_content_leaves_the_rest_unreadable(driver: Driver) -> None:
     driver.put("/a", b"a" * 3_000)
-    content = driver.reader.open("/a").content
+    content = driver.reader.run_query(open_version, "/a").content
     pack_files(driver.path)[0].unlink()
     assert driver.do(CompactAppends(content, 0, ChunkRef(blake3(b"a" * 1_000).digest(), 1_000))).code is Code.OK
     with pytest.raises(CorruptData):
@@ -219,7 +222,7 @@ def test_mostly_dead_packs_are_evacuated_and_deleted(driver: Driver) -> None:
         if number % 10:
             driver.do(Remove(f"/{number}"))
     driver.now_ms += 10**6
-    while driver.reader.is_prune_due(driver.now_ms):
+    while driver.reader.run_query(needs_pruning, driver.now_ms):
         driver.do(Prune())
     driver.reclaim()
     assert len(pack_files(driver.path)) <= 2
@@ -260,7 +263,7 @@ def test_full_disk_rolls_back_the_entry(driver: Driver) -> None:
             driver.put("/full", b"f" * 1_500)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
-    assert driver.reader.stat("/full") is None
+    assert driver.reader.run_query(stat_path, "/full") is None
     driver.put("/other", b"o" * 1_500)
     driver.put("/full", b"f" * 1_500)
     driver.reopen()

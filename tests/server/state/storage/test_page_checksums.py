@@ -23,6 +23,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
+from raftfs.server.state.reads.contents import verify_packed_contents
 from raftfs.server.state.storage import page_checksums, schema
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
@@ -163,7 +164,7 @@ def open_and_classify(
         if "state.db-packs" not in error.detail:
             raise
         with closing(Reader(directory / "state.db")) as reader:
-            assert reader.verify_packed_contents(0)[2], "the scrub does not find it"
+            assert reader.run_query(verify_packed_contents, 0)[2], "the scrub does not find it"
         return "found by a read"
     finally:
         machine.close()

@@ -13,6 +13,7 @@ import pytest
 from raftfs.errors import CorruptData, Unavailable
 from raftfs.server.state import Reader, copy_database
 from raftfs.server.state.commands import CommitFile
+from raftfs.server.state.reads.entries import open_version
 from raftfs.server.state.storage import read_hooks
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, CorruptPage
 from raftfs.server.state.storage.page_verifier import StateCorrupt
@@ -28,7 +29,7 @@ LONG = random.Random(1).randbytes(20_470)  # its last overflow page is not full,
 def read(driver: Driver, path: str) -> bytes | None:
     """Read a file through a new reader, which has no cached pages."""
     with closing(Reader(driver.path)) as reader:
-        found = reader.open(path)
+        found = reader.run_query(open_version, path)
     assert found is not None
     return found.data
 
@@ -112,7 +113,7 @@ def test_truncated_database_is_not_read_as_zeros(driver: Driver) -> None:
     with driver.path.open("r+b") as file:
         file.truncate(file.read().index(LONG[-20:]) + 10)
     with pytest.raises(StateCorrupt):
-        driver.reader.open("/long")
+        driver.reader.run_query(open_version, "/long")
 
 
 def test_corrupt_frame_is_neither_served_nor_checkpointed(driver: Driver) -> None:

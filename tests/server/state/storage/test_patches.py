@@ -30,6 +30,11 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from raftfs.server.state.queries.export import SubtreeExport
+from raftfs.server.state.reads.contents import find_compactable_inline_bytes
+from raftfs.server.state.reads.entries import open_version
+from raftfs.server.state.reads.exports import export_subtree
+from raftfs.server.state.reads.history import list_events
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.patches import apply_patches, find_patched, read_content
 from tests.server.state.driver import CheckedDriver, Driver
@@ -69,7 +74,7 @@ class FileStore:
         return found
 
     def read(self, path: str, revision: int | None = None) -> bytes:
-        version = self.reader.open(path, revision)
+        version = self.reader.run_query(open_version, path, revision)
         return self.read_content(version.content, 0, version.stat.size) if version.data is None else version.data
 
     def compact(self, content: int) -> Code:
@@ -78,7 +83,7 @@ class FileStore:
 
     def prune(self) -> None:
         self.driver.now_ms += 10**6
-        while self.reader.is_prune_due(self.driver.now_ms):
+        while self.reader.run_query(needs_pruning, self.driver.now_ms):
             self.driver.do(Prune())
 
     def count_rows(self, table: str) -> int:
@@ -101,18 +106,18 @@ def test_patch_adds_no_chunk_and_preserves_the_old_version(files):
     assert files.read("/f") == bytes(95) + b"0123456789" + bytes(894) + b"end"
     assert files.read("/f", before.revision) == bytes(1000)
     assert files.count_rows("content_chunk") == chunks
-    assert [change.kind for change in files.reader.events(before.revision)[0].changes] == ["modified"]
+    assert [change.kind for change in files.reader.run_query(list_events, before.revision)[0].changes] == ["modified"]
 
 
 def test_compaction_changes_no_file_and_keeps_later_patches(files):
     files.put("/f", bytes(1000))
     files.driver.do(files.patch_command("/f", 1000, Patch(0, b"early")))
-    early = files.reader.open("/f").content
+    early = files.reader.run_query(open_version, "/f").content
     files.driver.do(files.patch_command("/f", 1000, Patch(3, b"later")))
     before = files.driver.stat("/f")
     assert files.compact(early) is Code.OK
     assert (files.driver.stat("/f"), files.read("/f")[:8]) == (before, b"earlater")
-    left = files.reader.run_query(find_patched, files.reader.open("/f").content)
+    left = files.reader.run_query(find_patched, files.reader.run_query(open_version, "/f").content)
     assert (left.base, left.patches, left.bytes, left.chunks) == (early, 1, 5, 1)
     assert left.accepts_more_patches(1000)
 
@@ -149,14 +154,15 @@ def test_patch_is_subject_to_the_same_checks_as_other_writes(files):
     assert files.count_rows("patch") == files.count_rows("series") == 0
     driver.do(SetMetadata("/d/f", {"a": "b"}))
     driver.assert_rejected(late, Code.SOURCE_CHANGED)
-    driver.assert_rejected(CompactPatches(files.reader.open("/d/f").content, 1), Code.NOT_FOUND)
+    driver.assert_rejected(CompactPatches(files.reader.run_query(open_version, "/d/f").content, 1), Code.NOT_FOUND)
 
 
 def test_compaction_with_a_short_upload_is_rejected(files):
     files.put("/f", bytes(1000))
     files.driver.do(files.patch_command("/f", 1000, Patch(0, b"x")))
     files.driver.assert_rejected(
-        CompactPatches(files.reader.open("/f").content, files.upload(bytes(999))), Code.OFFSET_MISMATCH
+        CompactPatches(files.reader.run_query(open_version, "/f").content, files.upload(bytes(999))),
+        Code.OFFSET_MISMATCH,
     )
 
 
@@ -187,12 +193,12 @@ def test_random_changes_match_a_byte_string_model(files, seed):
                 data[at : (end := at + len(patches[-1].data))] = patches[-1].data
             if rng.random() < 0.2:
                 del data[rng.randint(end, len(data)) :]
-            content = reader.open(source).content
+            content = reader.run_query(open_version, source).content
             if driver.do(files.patch_command(path, len(data), *patches, source=source)).code is Code.SOURCE_CHANGED:
                 assert files.compact(content) is Code.OK
                 assert driver.do(files.patch_command(path, len(data), *patches, source=source)).code < Code.NOT_FOUND
             now[path] = bytes(data)
-            patched.add(reader.open(path).content)
+            patched.add(reader.run_query(open_version, path).content)
         elif roll < 0.65 and source != path:
             driver.do(Copy(source, path, replace=True))
             now[path] = now[source]
@@ -202,7 +208,9 @@ def test_random_changes_match_a_byte_string_model(files, seed):
             driver.do(Append(source, len(more), *((more, None) if is_inline else (None, files.upload(more)))))
             now[source] += more
         elif roll < 0.8:
-            if (run := reader.find_compactable_inline_bytes(driver.stat(source).inode, len(now[source]))) is not None:
+            if (
+                run := reader.run_query(find_compactable_inline_bytes, driver.stat(source).inode, len(now[source]))
+            ) is not None:
                 assert driver.do(CompactAppends(run.content, run.offset, files.store_chunk(run.data))).code is Code.OK
         elif roll < 0.9:
             if left := sorted(content for content in patched if reader.run_query(find_patched, content)):
@@ -216,10 +224,13 @@ def test_random_changes_match_a_byte_string_model(files, seed):
         for path, revision, data in [*history[-len(now) :], rng.choice(history)]:
             assert files.read(path, revision) == data
             start, stop = sorted(rng.sample(range(len(data) + 1), 2))
-            assert files.read_content(reader.open(path, revision).content, start, stop) == data[start:stop]
-    pages = [reader.export("/", limit=10)]
+            assert (
+                files.read_content(reader.run_query(open_version, path, revision).content, start, stop)
+                == data[start:stop]
+            )
+    pages = [reader.run_query(export_subtree, "/", limit=10)]
     while pages[-1].next is not None:
-        pages.append(reader.export("/", limit=10, cursor=pages[-1].next))
+        pages.append(reader.run_query(export_subtree, "/", limit=10, cursor=pages[-1].next))
     exported = dict.fromkeys(now, 0)
     for entry in [entry for page in pages for entry in page.entries][1:]:
         at, data = exported[entry.stat.path], now[entry.stat.path]

@@ -13,6 +13,7 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import StorageFull
 from raftfs.server.state import ReclaimProgress, StateMachine
 from raftfs.server.state.commands import Append, CommitFile, Prune, Remove, SetSettings, Transaction
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
@@ -49,7 +50,7 @@ def remove_files(driver: Driver, numbers: list[int]) -> None:
 
 
 def prune(driver: Driver) -> None:
-    while driver.reader.is_prune_due(driver.now_ms + 1):
+    while driver.reader.run_query(needs_pruning, driver.now_ms + 1):
         driver.do(Prune())
 
 

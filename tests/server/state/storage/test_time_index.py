@@ -21,6 +21,8 @@ from raftfs.server.state.commands import (
     SwitchFormat,
     Transaction,
 )
+from raftfs.server.state.reads.history import list_events, read_recent_deletions
+from raftfs.server.state.reads.position import read_revision_at_time
 from tests.server.state.driver import Driver, open_test_machine
 
 MINUTE_MS = 60_000
@@ -43,13 +45,13 @@ def create_directories_at(driver: Driver, *times_ms: int) -> None:
 def test_recent_times_are_exact_and_older_times_round_down_to_the_minute(tmp_path: Path) -> None:
     with driver_with_few_events(tmp_path) as driver:
         create_directories_at(driver, 0, 10_000, 70_000, 80_000, 5 * MINUTE_MS, DAY_MS, DAY_MS + 10_000)
-        assert driver.reader.events(5), "the older ones are gone"
+        assert driver.reader.run_query(list_events, 5), "the older ones are gone"
         with pytest.raises(Pruned):
-            driver.reader.events(4)
+            driver.reader.run_query(list_events, 4)
         exact = {DAY_MS - 1: 5, DAY_MS: 6, DAY_MS + 9_999: 6, DAY_MS + 10_000: 7, 2 * DAY_MS: 7}
         minutes = {-1: 0, 0: 0, 15_000: 0, MINUTE_MS: 2, 75_000: 2, 2 * MINUTE_MS: 4, 299_999: 4, 6 * MINUTE_MS: 5}
         for time_ms, revision in {**exact, **minutes}.items():
-            assert driver.reader.revision_at_time(NOON_MS + time_ms) == revision, time_ms
+            assert driver.reader.run_query(read_revision_at_time, NOON_MS + time_ms) == revision, time_ms
 
 
 def test_minutes_are_pruned_with_the_history(tmp_path: Path) -> None:
@@ -60,9 +62,9 @@ def test_minutes_are_pruned_with_the_history(tmp_path: Path) -> None:
         create_directories_at(driver, 4 * MINUTE_MS, 10 * DAY_MS, 20 * DAY_MS, 30 * DAY_MS)
         driver.do(Prune(), at_ms=NOON_MS + 40 * DAY_MS)
         with pytest.raises(Pruned):
-            driver.reader.revision_at_time(NOON_MS + MINUTE_MS)
-        assert driver.reader.revision_at_time(NOON_MS + 4 * MINUTE_MS) == 4
-        assert driver.reader.revision_at_time(NOON_MS + 10 * DAY_MS) == 5
+            driver.reader.run_query(read_revision_at_time, NOON_MS + MINUTE_MS)
+        assert driver.reader.run_query(read_revision_at_time, NOON_MS + 4 * MINUTE_MS) == 4
+        assert driver.reader.run_query(read_revision_at_time, NOON_MS + 10 * DAY_MS) == 5
 
 
 def test_setting_the_clock_back_deletes_future_minutes(tmp_path: Path) -> None:
@@ -70,8 +72,8 @@ def test_setting_the_clock_back_deletes_future_minutes(tmp_path: Path) -> None:
         create_directories_at(driver, 0, 365 * DAY_MS)
         assert driver.do(SetClock(NOON_MS + MINUTE_MS), at_ms=NOON_MS).code is Code.OK
         create_directories_at(driver, 2 * MINUTE_MS, 3 * MINUTE_MS, DAY_MS, 2 * DAY_MS)
-        assert driver.reader.revision_at_time(NOON_MS + 3 * MINUTE_MS) == 3
-        assert driver.reader.revision_at_time(NOON_MS + 4 * MINUTE_MS) == 4
+        assert driver.reader.run_query(read_revision_at_time, NOON_MS + 3 * MINUTE_MS) == 3
+        assert driver.reader.run_query(read_revision_at_time, NOON_MS + 4 * MINUTE_MS) == 4
 
 
 def test_format_switch_backfills_minutes_and_removals_from_events(tmp_path: Path) -> None:
@@ -80,11 +82,11 @@ def test_format_switch_backfills_minutes_and_removals_from_events(tmp_path: Path
         for path in ("/a/name", "/b/name", "/c"):
             driver.put(path, path.encode(), parents=True)
         with pytest.raises(UpgradeUnfinished, match="format 4"):
-            driver.reader.recent_deletions("/", limit=9)
+            driver.reader.run_query(read_recent_deletions, "/", limit=9)
         driver.do(Transaction([], [Remove("/a/name"), Remove("/b/name")]))
         driver.do(Remove("/c"))
         assert driver.do(SwitchFormat(3, FORMAT_VERSION)).code is Code.OK
-        removed = driver.reader.recent_deletions("/", limit=9).entries
+        removed = driver.reader.run_query(read_recent_deletions, "/", limit=9).entries
         assert [one.stat.path for one in removed] == ["/c", "/b/name", "/a/name"]
         assert [driver.read(one.stat.path, one.at) for one in removed] == [b"/c", b"/b/name", b"/a/name"]
         with closing(sqlite3.connect(tmp_path / "state.db")) as db:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from raftfs.common.buckets import BucketConfiguration, decode_configuration
 from raftfs.server.state import Removal
 from raftfs.server.state.commands import Code, ConfigureBucket, MakeDirectory, Prune, SetSettings
+from raftfs.server.state.reads.history import fill_version_ids, find_version_by_id, list_path_history
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from tests.server.state.driver import Driver
 
 DAY_MS = 86_400_000
@@ -35,7 +37,7 @@ def prune(driver: Driver, wait_ms=2 * DAY_MS):
     """Let time pass, and prune until nothing is due. Return the number of steps."""
     driver.now_ms += wait_ms
     for steps in range(10_000):
-        if not driver.reader.is_prune_due(driver.now_ms + 1):
+        if not driver.reader.run_query(needs_pruning, driver.now_ms + 1):
             return steps
         assert driver.do(Prune()).pruned > 0
     raise AssertionError("pruning does not end")
@@ -43,7 +45,7 @@ def prune(driver: Driver, wait_ms=2 * DAY_MS):
 
 def read_version(driver: Driver, path, version_id):
     """Return the bytes of a version, "marker", or None if there is no such version."""
-    found = driver.reader.find_version(path, version_id)
+    found = driver.reader.run_query(find_version_by_id, path, version_id)
     if found is None:
         return None
     return "marker" if isinstance(found, Removal) else driver.read(path, found.at)
@@ -53,8 +55,8 @@ def listed_ids(driver: Driver, path):
     """Return the IDs of the versions and markers in a path's history, newest first, read in small pages."""
     items, before = [], None
     while True:
-        page = driver.reader.history(path, limit=2, before=before)
-        driver.reader.add_version_ids(page.entries, page.removals)
+        page = driver.reader.run_query(list_path_history, path, limit=2, before=before)
+        driver.reader.run_query(fill_version_ids, page.entries, page.removals)
         items += [(one.since, one.stat.version_id) for one in page.entries if not one.stat.is_directory]
         items += [(one.revision, one.version_id) for one in page.removals]
         if (before := page.next) is None:

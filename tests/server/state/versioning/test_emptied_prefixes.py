@@ -13,6 +13,12 @@ from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.queries.version_lookup import find_current_marker
+from raftfs.server.state.reads.history import (
+    find_version_by_id,
+    list_key_history,
+    list_path_history,
+    read_deleted_entries,
+)
 from tests.server.state.driver import Driver, formats_with_rules
 from tests.server.state.versioning.support import listed_ids, must, prune, versioned_bucket, versioning
 
@@ -53,7 +59,7 @@ def measure_requests(driver, pattern, times):
             marker_id = deleted.operations[0].version_id
     reader = driver.reader
     missing = f"{key}.missing"
-    assert reader.find_version(key, version_id).since == revision
+    assert reader.run_query(find_version_by_id, key, version_id).since == revision
 
     def delete_by_id(one):
         forget = c.Forget(key, [], version_ids=[one])
@@ -65,18 +71,18 @@ def measure_requests(driver, pattern, times):
         "miss": lambda: current_marker(driver, missing),
         "miss of a deleted key": lambda: current_marker(driver, key),
         "miss of the prefix": lambda: current_marker(driver, "/b/q"),
-        "list the bucket": lambda: reader.key_history("/b", limit=10),
-        "list the prefix": lambda: reader.key_history("/b/q", limit=10),
-        "list a later page": lambda: reader.key_history("/b", limit=10, after=key[3:], before=revision),
-        "get by ID": lambda: reader.find_version(key, version_id),
-        "get by unknown ID": lambda: reader.find_version(key, "f" * 32),
+        "list the bucket": lambda: reader.run_query(list_key_history, "/b", limit=10),
+        "list the prefix": lambda: reader.run_query(list_key_history, "/b/q", limit=10),
+        "list a later page": lambda: reader.run_query(list_key_history, "/b", limit=10, after=key[3:], before=revision),
+        "get by ID": lambda: reader.run_query(find_version_by_id, key, version_id),
+        "get by unknown ID": lambda: reader.run_query(find_version_by_id, key, "f" * 32),
         "tag by ID": lambda: must(driver, c.TagVersion(key, version_id, "a=b")),
         "delete a version": lambda: delete_by_id(version_id),
         "delete a marker": lambda: delete_by_id(marker_id),
         "undelete a missing key": lambda: driver.do(c.Undelete(missing)),
         "delete a missing key": lambda: must(driver, delete(missing)),
         "put": lambda: must(driver, put(key)),
-        "list the trash": lambda: reader.deleted_entries("/b/q", limit=10),
+        "list the trash": lambda: reader.run_query(read_deleted_entries, "/b/q", limit=10),
         "delete": lambda: must(driver, delete(key)),
     }
     return {name: count_steps(driver, request) for name, request in requests.items()}
@@ -122,10 +128,10 @@ def random_command(rng, driver):
 
 def observe(driver):
     reader = driver.reader
-    seen = [reader.key_history(path, limit=1000) for path in ("/", "/b/q", "/b/r/d")]
+    seen = [reader.run_query(list_key_history, path, limit=1000) for path in ("/", "/b/q", "/b/r/d")]
     for path in PATHS:
-        seen += [current_marker(driver, path), reader.history(path, limit=1000)]
-        seen += [reader.find_version(path, one) for one in listed_ids(driver, path)]
+        seen += [current_marker(driver, path), reader.run_query(list_path_history, path, limit=1000)]
+        seen += [reader.run_query(find_version_by_id, path, one) for one in listed_ids(driver, path)]
     return seen
 
 

@@ -9,6 +9,8 @@ import pytest
 
 from raftfs.server.state.commands import HistoryPolicy, MakeDirectory, Prune, Remove, SetHistoryPolicy, SetMetadata
 from raftfs.server.state.queries.version_export import VersionExportRequest
+from raftfs.server.state.reads.exports import export_histories
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.versioning.support import must
 
@@ -19,7 +21,7 @@ def exported(driver: Driver, path: str) -> list[tuple[str, int]]:
     """Return the path and revision of each version and delete marker."""
     found, cursor = [], None
     while True:
-        page = driver.reader.export_versions(VersionExportRequest(path, cursor=cursor, limit=5))
+        page = driver.reader.run_query(export_histories, VersionExportRequest(path, cursor=cursor, limit=5))
         for one in page.versions:
             entry = one.marker or one.file.stat
             found.append((entry.path, entry.revision))
@@ -43,7 +45,7 @@ def test_export_is_the_same_at_each_step(tmp_path: Path, top: str, is_deleted: b
                 must(driver, SetMetadata(path, {"key": "value"}))
         must(driver, Remove("/top", recursive=True) if is_deleted else SetHistoryPolicy("/top", HistoryPolicy()))
         during = []
-        while driver.reader.is_prune_due(driver.now_ms):
+        while driver.reader.run_query(needs_pruning, driver.now_ms):
             during.append(exported(driver, top))
             must(driver, Prune())
         after = exported(driver, top)

@@ -34,6 +34,9 @@ from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.object_lock_records import Retention
 from raftfs.server.state.queries.version_export import VersionExportRequest
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.exports import export_histories
+from raftfs.server.state.reads.history import find_version_by_id, list_events
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket
 
@@ -55,7 +58,9 @@ def export(driver, limit=1):
     ids = []
     cursor = None
     while True:
-        page = driver.reader.export_versions(VersionExportRequest("/", all_files=True, cursor=cursor, limit=limit))
+        page = driver.reader.run_query(
+            export_histories, VersionExportRequest("/", all_files=True, cursor=cursor, limit=limit)
+        )
         ids += [(one.marker or one.file.stat).version_id for one in page.versions]
         if (cursor := page.next) is None:
             return ids
@@ -76,9 +81,11 @@ def imported(driver):
 def test_import_changes_neither_the_tree_nor_its_past(driver, imported):
     must(driver, SnapshotCreate("s"))
     assert driver.read(KEY) == driver.read(KEY, imported) == driver.read(KEY, driver.machine.revision) == b"new"
-    assert driver.reader.stat(KEY, 10) is None, "a position is no revision of the file"
-    assert {change.path for event in driver.reader.events(imported) for change in event.changes} == {"/"}
-    assert driver.reader.events(imported)[-1].revision == driver.machine.revision
+    assert driver.reader.run_query(stat_path, KEY, 10) is None, "a position is no revision of the file"
+    assert {change.path for event in driver.reader.run_query(list_events, imported) for change in event.changes} == {
+        "/"
+    }
+    assert driver.reader.run_query(list_events, imported)[-1].revision == driver.machine.revision
 
 
 def test_imported_entries_and_their_authors_survive_pruning_and_a_restart(driver, imported):
@@ -87,10 +94,10 @@ def test_imported_entries_and_their_authors_survive_pruning_and_a_restart(driver
     driver.reopen()
     assert export(driver) == ["current", "marker", "old", ""]
     assert [read_version(driver, KEY, each) for each in ("marker", "old")] == ["marker", b"old"]
-    page = driver.reader.export_versions(VersionExportRequest(KEY))
+    page = driver.reader.run_query(export_histories, VersionExportRequest(KEY))
     assert list(page.authors.values()) == [AUTHOR] * 3
 
-    must(driver, Undelete(KEY, driver.reader.find_version(KEY, "old").at, "/other/restored"))
+    must(driver, Undelete(KEY, driver.reader.run_query(find_version_by_id, KEY, "old").at, "/other/restored"))
     assert driver.read("/other/restored") == b"old"
     check_tables(driver.reader)
 
@@ -104,14 +111,14 @@ def test_position_and_id_must_be_free(driver, imported):
         driver.assert_rejected(with_id(version_id, old_version(5)), Code.ALREADY_EXISTS)
         driver.assert_rejected(with_id(version_id, ImportDeleteMarker(KEY, 5, 1)), Code.ALREADY_EXISTS)
     driver.assert_rejected(AmendVersion(KEY, imported, position=5), Code.PRECONDITION_FAILED)
-    marker = driver.reader.find_version(KEY, "marker").revision
+    marker = driver.reader.run_query(find_version_by_id, KEY, "marker").revision
     driver.assert_rejected(AmendVersion(KEY, marker, position=10), Code.PRECONDITION_FAILED)
     driver.assert_rejected(AmendVersion(KEY, marker, position=12), Code.INVALID)
     assert export(driver) == ["current", "marker", "old"]
 
 
 def test_deleted_version_is_no_longer_readable(driver, imported):
-    at = driver.reader.find_version(KEY, "old").at
+    at = driver.reader.run_query(find_version_by_id, KEY, "old").at
     must(driver, Forget(KEY, [], version_ids=["old"]))
     prune(driver)
     assert export(driver) == ["current", "marker"]
@@ -154,7 +161,7 @@ def test_imported_version_that_becomes_current_does_not_hide_an_older_locked_one
     must(driver, with_id("between", CommitFile(KEY, 3, b"old", lock=HOLD, imported=Imported(1, 2, 50, 3))))
     must(driver, TagVersion(KEY, "between", "k=v"))
     must(driver, Forget(KEY, [], version_ids=["current"]))
-    assert driver.reader.find_version(KEY, "between").stat.metadata == {"s3:tags": "k=v"}
+    assert driver.reader.run_query(find_version_by_id, KEY, "between").stat.metadata == {"s3:tags": "k=v"}
     must(driver, SetSettings({"history_age_s": 0}))
     prune(driver)
     assert export(driver) == ["between", "oldest"]
@@ -184,7 +191,7 @@ def test_rules_count_from_the_original_times(driver, imported):
 def test_standby_accepts_imports_only_from_its_replicator(driver, imported):
     marker = StandbyMarker("source", ["/b"], 1)
     must(driver, Transaction([], [], StandbyMarkerChange(0, marker)))
-    revision = driver.reader.find_version(KEY, "old").stat.revision
+    revision = driver.reader.run_query(find_version_by_id, KEY, "old").stat.revision
     operations = [
         old_version(5),
         ImportDeleteMarker(KEY, 6, 1),
@@ -208,7 +215,7 @@ def test_position_stays_with_its_new_owner_when_the_moved_version_expires(driver
     must(driver, with_id("new", CommitFile(KEY, 3, b"new", imported=imported)))
     must(driver, SetHistoryPolicy("/b", HistoryPolicy(age_s=86_400)))
     prune(driver, 1000)
-    exported = driver.reader.export_versions(VersionExportRequest("/b")).versions
+    exported = driver.reader.run_query(export_histories, VersionExportRequest("/b")).versions
     assert [one.file.stat.version_id for one in exported if one.position == moved.revision] == ["new"]
     assert read_version(driver, KEY, moved.stat.version_id) is None
 

@@ -34,6 +34,14 @@ from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.history import (
+    find_version_by_id,
+    list_events,
+    list_key_history,
+    list_path_history,
+    read_kept_usage,
+)
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.version_tables.history_policies import find_history_policy, list_history_policies_in
 from tests.server.state.driver import Driver, open_test_machine
@@ -89,7 +97,7 @@ def test_versions_and_markers_outlast_the_history(driver):
     prune(driver, 1000 * DAY_MS)
     assert read_all(driver, "/b/d/a", written) == written
     assert listed_ids(driver, "/b/d/a") == list(reversed(written))
-    assert len(driver.reader.key_history("/b", limit=100).entries) == 30
+    assert len(driver.reader.run_query(list_key_history, "/b", limit=100).entries) == 30
     must(driver, Undelete("/b/d/a", parents=True))
     assert driver.read("/b/d/a") == b"29"
 
@@ -98,10 +106,10 @@ def test_versions_and_markers_outlast_the_history(driver):
 def test_pruning_waits_until_the_files_of_a_large_directory_are_kept(driver, command):
     written = {f"/b/d/{number}/a": write_versions(driver, f"/b/d/{number}/a", 1) for number in range(20)}
     marker = must(driver, command).marker_id
-    assert driver.reader.kept_usage("/b")[0] < 20
+    assert driver.reader.run_query(read_kept_usage, "/b")[0] < 20
     must(driver, SetSettings({"history_age_s": 0}))
     prune(driver)
-    assert driver.reader.kept_usage("/b") == (20, 40)
+    assert driver.reader.run_query(read_kept_usage, "/b") == (20, 40)
     for path, versions in written.items():
         assert read_all(driver, path, [*versions, marker]) == versions | {marker: "marker"}
 
@@ -111,7 +119,10 @@ def test_new_policy_keeps_the_existing_history_and_a_lower_one_frees_it(driver):
         driver.put("/docs/a", b"%d" % number, parents=True)
 
     def history():
-        return [driver.read("/docs/a", one.at) for one in driver.reader.history("/docs/a", limit=99).entries]
+        return [
+            driver.read("/docs/a", one.at)
+            for one in driver.reader.run_query(list_path_history, "/docs/a", limit=99).entries
+        ]
 
     must(driver, SetHistoryPolicy("/docs", HistoryPolicy()))
     prune(driver)
@@ -133,7 +144,10 @@ def test_nearest_policy_applies(driver):
     must(driver, SetHistoryPolicy("/b/cache", HistoryPolicy(versions=0)))
     for path in ("/b/cache/a", "/b/cached"):
         write_versions(driver, path, 3)
-    assert (driver.reader.kept_usage("/b/cache"), driver.reader.kept_usage("/b")) == ((0, 0), (2, 4))
+    assert (driver.reader.run_query(read_kept_usage, "/b/cache"), driver.reader.run_query(read_kept_usage, "/b")) == (
+        (0, 0),
+        (2, 4),
+    )
 
 
 def test_suspended_versioning_replaces_only_the_null_version(driver):
@@ -168,7 +182,10 @@ def test_deleted_bucket_frees_its_versions_unless_it_is_restored(driver):
     assert read_all(driver, "/b/a", written) == written
     must(driver, Remove("/b", recursive=True))
     prune(driver)
-    assert (driver.reader.kept_usage("/"), driver.reader.run_query(list_history_policies_in, "/")) == ((0, 0), [])
+    assert (driver.reader.run_query(read_kept_usage, "/"), driver.reader.run_query(list_history_policies_in, "/")) == (
+        (0, 0),
+        [],
+    )
     assert driver.reader._db.execute("SELECT * FROM content").fetchall() == []
 
 
@@ -205,7 +222,7 @@ def test_long_history_is_deleted_version_by_version(driver, order):
         assert [one.version_id for one in done.operations] == [version_id]
         del written[version_id]
         assert listed_ids(driver, "/b/a") == list(reversed(written))
-    assert driver.reader.stat("/b/a") is None
+    assert driver.reader.run_query(stat_path, "/b/a") is None
 
 
 def test_old_version_can_be_tagged_without_changing_other_paths(driver):
@@ -214,7 +231,7 @@ def test_old_version_can_be_tagged_without_changing_other_paths(driver):
     must(driver, TagVersion("/b/a", old, "k=v"))
     driver.assert_rejected(TagVersion("/b/moved", old, "k=v"), Code.PRECONDITION_FAILED)
     prune(driver)
-    assert driver.reader.find_version("/b/a", old).stat.metadata == {"s3:tags": "k=v"}
+    assert driver.reader.run_query(find_version_by_id, "/b/a", old).stat.metadata == {"s3:tags": "k=v"}
     assert driver.stat("/b/moved").metadata == {}
 
 
@@ -230,7 +247,7 @@ def test_rules_delete_kept_versions_that_the_history_has_lost(driver):
     must(driver, SetLifecycle("/b", rules))
     run_rules(driver, 2 * DAY_MS)
     prune(driver, 0)
-    assert driver.reader.kept_usage("/b")[0] == 31
+    assert driver.reader.run_query(read_kept_usage, "/b")[0] == 31
     run_rules(driver, 2 * DAY_MS)
     assert listed_ids(driver, "/b/d/a") == list(reversed(written))[:21]
     assert listed_ids(driver, "/b/d/gone") == []
@@ -244,7 +261,7 @@ def test_deletions_by_a_rule_have_the_author_of_that_rule(driver):
         driver.apply_entry(encode(Envelope(SetLifecycle("/b", rules), driver.now_ms, author=Author("root", name))))
     before = driver.machine.revision
     run_rules(driver, 3_600_000)
-    (event,) = driver.reader.events(before)
+    (event,) = driver.reader.run_query(list_events, before)
     assert [(one.path, one.author.name) for one in event.changes] == [("/b/first", "first"), ("/b/second", "second")]
     authors = driver.reader.run_query(load_authors, [before + 1, before + 2])
     assert {revision - before: author.name for revision, author in authors.items()} == {1: "first", 2: "second"}
@@ -280,8 +297,8 @@ def test_writes_of_a_transaction_share_the_deletion_of_excess_versions(driver):
     for path in ["/b/a", *files]:
         write_versions(driver, path, 12)
     must(driver, SetHistoryPolicy("/b", HistoryPolicy(versions=1)))
-    before, _ = driver.reader.kept_usage("/b")
+    before, _ = driver.reader.run_query(read_kept_usage, "/b")
     must(driver, Transaction([], [CommitFile(path, 1, b"x") for path in files]))
-    assert driver.reader.kept_usage("/b")[0] == before + len(files) - 8
+    assert driver.reader.run_query(read_kept_usage, "/b")[0] == before + len(files) - 8
     prune(driver)
-    assert driver.reader.kept_usage("/b")[0] == 5
+    assert driver.reader.run_query(read_kept_usage, "/b")[0] == 5

@@ -31,6 +31,7 @@ from raftfs.server.state.commands import (
     Transaction,
     Undelete,
 )
+from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.version_tables.kept_versions import has_keeping_jobs
 from tests.server.state.driver import CheckedDriver, Driver, open_test_machine
 from tests.server.state.table_dump import dump_rows
@@ -101,7 +102,7 @@ class Run:
         assert self.do(Forget(path, [], version_ids=[version_id])).code < Code.NOT_FOUND
         del self.versions[path][version_id]
         assert read_version(self.driver, path, version_id) is None
-        found = self.driver.reader.stat(path)
+        found = self.driver.reader.run_query(stat_path, path)
         if found is None:
             self.current.pop(path, None)
         else:

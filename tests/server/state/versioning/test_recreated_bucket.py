@@ -6,6 +6,8 @@ import pytest
 
 from raftfs.server.state.commands import MakeDirectory, Remove, Rename, Undelete
 from raftfs.server.state.queries.version_export import VersionExportRequest
+from raftfs.server.state.reads.exports import export_histories
+from raftfs.server.state.reads.history import read_kept_usage
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
 from tests.server.state.versioning.listed_ids import KEY, driver, shown_ids
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket, versioning
@@ -34,7 +36,7 @@ def test_old_versions_are_hidden_and_expire(driver, status):
     new_ids = [driver.put(KEY, data).stat.version_id for data in (b"4", b"5")]
     prune(driver)
     assert shown_ids(driver) == new_ids[::-1]
-    assert driver.reader.kept_usage("/b") == (1, 1)
+    assert driver.reader.run_query(read_kept_usage, "/b") == (1, 1)
 
 
 @pytest.mark.parametrize("target", ["/b", "/elsewhere"])
@@ -68,7 +70,7 @@ def test_deleting_the_new_bucket_leaves_the_old_one_restorable(driver):
 
 def test_export_that_began_before_the_deletion_has_all_versions(driver):
     old_ids, revision = recreate(driver)
-    exported = driver.reader.export_versions(VersionExportRequest("/b"), revision=revision).versions
+    exported = driver.reader.run_query(export_histories, VersionExportRequest("/b"), revision=revision).versions
     assert [one.file.stat.version_id for one in exported] == old_ids
 
 
@@ -83,7 +85,7 @@ def test_export_has_the_listed_versions_that_no_policy_keeps(driver, top):
     written = driver.put(KEY, b"2").stat.version_id
     must(driver, Remove("/b", "directory", recursive=True))
     must(driver, Undelete("/b", revision=revision))
-    assert driver.reader.kept_usage("/b") == (0, 0)
+    assert driver.reader.run_query(read_kept_usage, "/b") == (0, 0)
     assert shown_ids(driver)[1:] == [written]  # beneath the deletion of its bucket
-    exported = driver.reader.export_versions(VersionExportRequest(top, until=KEY)).versions
+    exported = driver.reader.run_query(export_histories, VersionExportRequest(top, until=KEY)).versions
     assert [one.file.stat.version_id for one in exported if one.file] == [written]

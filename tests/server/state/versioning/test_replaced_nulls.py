@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.state.commands import Forget, HistoryPolicy, Remove, Rename, SetHistoryPolicy, SnapshotCreate
+from raftfs.server.state.reads.entries import stat_path
 from tests.server.state.versioning.listed_ids import KEY, driver, shown_ids
 from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket, versioning
 
@@ -28,7 +29,7 @@ def test_file_that_was_deleted_before_versioning_stays_deleted(driver):
     new = driver.put(KEY, b"new").stat.version_id
     assert shown_ids(driver) == [new]
     must(driver, Forget(KEY, [], version_ids=[new]))
-    assert driver.reader.stat(KEY) is None
+    assert driver.reader.run_query(stat_path, KEY) is None
     assert driver.read(KEY, old.revision) == b"old", "the snapshot still has it"
 
 
@@ -40,7 +41,7 @@ def test_forgetting_a_new_file_does_not_restore_one_whose_deletion_was_pruned(dr
     must(driver, Remove(KEY))
     prune(driver, 40 * DAY_MS)
     must(driver, Forget(KEY, [driver.put(KEY, b"new").revision]))
-    assert driver.reader.stat(KEY) is None
+    assert driver.reader.run_query(stat_path, KEY) is None
 
 
 @pytest.mark.parametrize("written", [KEY, "/b/temporary"])
@@ -72,7 +73,7 @@ def test_replaced_null_marker_stays_hidden_when_its_successor_is_forgotten(drive
     must(driver, Forget(KEY, [driver.put(KEY, b"successor").revision]))
     assert shown_ids(driver) == [first]
     assert read_version(driver, KEY, "null") is None
-    assert driver.reader.stat(KEY) is None
+    assert driver.reader.run_query(stat_path, KEY) is None
 
 
 def test_replaced_null_version_is_neither_listed_nor_adopted_nor_reinstated(driver):
@@ -89,4 +90,4 @@ def test_replaced_null_version_is_neither_listed_nor_adopted_nor_reinstated(driv
     must(driver, SetHistoryPolicy("/b", HistoryPolicy(versions=5)))
     assert shown_ids(driver) == [new]
     must(driver, Forget(KEY, [], version_ids=[new]))
-    assert driver.reader.stat(KEY) is None
+    assert driver.reader.run_query(stat_path, KEY) is None

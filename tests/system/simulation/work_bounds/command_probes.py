@@ -16,6 +16,10 @@ from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import PassTotals
 from raftfs.server.state.object_lock_records import Retention
 from raftfs.server.state.queries.history_gaps import find_history_gaps
+from raftfs.server.state.reads.access import read_share
+from raftfs.server.state.reads.entries import open_version, stat_path
+from raftfs.server.state.reads.history import list_path_history, read_kept_usage
+from raftfs.server.state.reads.housekeeping import has_expired_uploads
 from raftfs.server.state.standby_markers import Lag, StandbyMarkerChange
 from tests.system.simulation.work_bounds.large_state import (
     ADMIN,
@@ -57,14 +61,14 @@ def probe_commands(store: MeteredStore) -> None:
 
 
 def _content(store: MeteredStore, path: str) -> int:
-    found = store.reader.open(path)
+    found = store.reader.run_query(open_version, path)
     assert found is not None, path
     return found.content
 
 
 def _versions(store: MeteredStore, path: str) -> list[c.Stat]:
     """Return the versions of a path, newest first."""
-    return [one.stat for one in store.reader.history(path, limit=2 * store.size).entries]
+    return [one.stat for one in store.reader.run_query(list_path_history, path, limit=2 * store.size).entries]
 
 
 def _probe_users(store: MeteredStore) -> None:
@@ -305,7 +309,7 @@ def _probe_forgotten_files(store: MeteredStore) -> None:
         if path == "/purged":
             store.probe(forget, "behind forgotten files without their gaps", fails=True)
         store.probe(_with_gaps(store, forget), f"behind forgotten files {variant}")
-        assert store.reader.stat(path) is None
+        assert store.reader.run_query(stat_path, path) is None
 
 
 def _with_gaps(store: MeteredStore, command: c.Forget) -> c.Forget:
@@ -330,7 +334,7 @@ def _probe_reused_names(store: MeteredStore) -> None:
         store.probe(c.SetHistoryPolicy(top, c.HistoryPolicy()), f"over {top}")
         while store.rows("SELECT 1 FROM keeping_job"):
             store.probe(c.Prune(), f"in {top}")
-        assert store.reader.kept_usage(top)[0] == store.size
+        assert store.reader.run_query(read_kept_usage, top)[0] == store.size
     store.add([put("/recreated/d/new")])
     store.probe(put("/recreated/d/new"), "in a recreated directory")
     store.probe(c.Remove("/recreated/d", recursive=True), "a recreated directory")
@@ -382,20 +386,20 @@ def _probe_background_work(store: MeteredStore) -> None:
     store.prune("with keeping jobs")
     store.prune("by count", after_ms=600_000)
     store.now_ms += 40 * DAY_MS
-    while store.query("has_expired_uploads", lambda reader: reader.has_expired_uploads(store.now_ms)):
+    while store.query("has_expired_uploads", lambda reader: reader.run_query(has_expired_uploads, store.now_ms)):
         store.probe(c.UploadExpire())
     store.prune("by age")
     store.add(c.SnapshotDelete(one.name) for one in store.reader.run_query(load_snapshots))
     store.prune("after deleting the snapshots")
     store.add([c.SetSettings({"history_age_s": 0}), c.Remove("/bucket", recursive=True)])
     store.prune("after deleting a bucket")
-    assert store.reader.kept_usage("/bucket") == (0, 0)
+    assert store.reader.run_query(read_kept_usage, "/bucket") == (0, 0)
 
 
 def _probe_anonymous_writes(store: MeteredStore) -> None:
     store.add([c.SetSettings({"allow_anonymous_writes": 1})])
     store.probe(c.SetBucketPolicy("policy", "/bucket", c.BucketPolicy("{}", ["*"], [], [("put", "*")])), "with writes")
-    share = store.reader.share(name="policy")
+    share = store.reader.run_query(read_share, name="policy")
     assert share is not None
     token = token_of(share)
     store.query("are_writes_allowed", lambda reader: reader.run_query(are_writes_allowed))

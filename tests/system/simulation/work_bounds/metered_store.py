@@ -16,6 +16,8 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.housekeeping import needs_pruning
 from raftfs.server.state.rules import RULES
 
 T = TypeVar("T")
@@ -105,12 +107,12 @@ class MeteredStore:
     def prune(self, variant: str, *, after_ms: int = 0) -> None:
         """Let time pass, and measure all background steps that are due."""
         self.now_ms += after_ms
-        while self.query(f"is_prune_due {variant}", lambda reader: reader.is_prune_due(self.now_ms + 1)):
-            if not self.probe(c.Prune(), variant).pruned and self.reader.is_prune_due(self.now_ms):
+        while self.query(f"is_prune_due {variant}", lambda reader: reader.run_query(needs_pruning, self.now_ms + 1)):
+            if not self.probe(c.Prune(), variant).pruned and self.reader.run_query(needs_pruning, self.now_ms):
                 raise Violation("bounded work", f"pruning is due {variant}, but makes no progress")
 
     def stat(self, path: str) -> c.Stat:
-        found = self.reader.stat(path)
+        found = self.reader.run_query(stat_path, path)
         assert found is not None, path
         return found
 

@@ -22,6 +22,39 @@ from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle,
 from raftfs.server.state.locking.leases import find_lease
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
 from raftfs.server.state.queries.kept_paths import has_lasting_kept_rows, may_have_versions
+from raftfs.server.state.reads.access import (
+    is_share_valid,
+    read_bindings,
+    read_bucket_policy_shares,
+    read_cors_origins,
+    read_personal_tokens,
+    read_public_shares,
+    read_s3_secret,
+    read_share,
+    read_shares_of_token,
+)
+from raftfs.server.state.reads.chunks import is_chunk_referenced, last_chunk_seq
+from raftfs.server.state.reads.contents import read_chunk_digests
+from raftfs.server.state.reads.entries import open_version, read_names_revision, read_object_lock, stat_path
+from raftfs.server.state.reads.history import list_events, list_path_history, read_kept_usage
+from raftfs.server.state.reads.housekeeping import (
+    has_expired_uploads,
+    has_quotas,
+    has_uploads,
+    needs_pruning,
+    read_cluster_settings,
+    read_snapshot_overdue_ms,
+)
+from raftfs.server.state.reads.locks import read_delegation, read_delegations, read_file_locks
+from raftfs.server.state.reads.position import read_cluster_identity, read_timeline_id_at, require_on_timeline
+from raftfs.server.state.reads.standby import (
+    is_standby_read_only,
+    is_visible_revision_pinned,
+    read_failed_paths,
+    read_lag_reports,
+    read_replicated_objects,
+    read_standby_marker,
+)
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 from raftfs.server.state.tables.idempotency import load_stored_result
@@ -47,52 +80,55 @@ def probe_queries(store: MeteredStore) -> None:
         else:
             store.query(name, lambda reader: reader.run_query(query, *arguments))  # noqa: B023
     store.query("find_token", lambda reader: reader.run_query(find_token, digest=digest(1)))
-    store.query("share", lambda reader: reader.share(name="000001"))
-    share = store.reader.share(name="000001")
+    store.query("read_share", lambda reader: reader.run_query(read_share, name="000001"))
+    share = store.reader.run_query(read_share, name="000001")
     assert share is not None
     store.query("is_share_suspended", lambda reader: reader.run_query(is_share_suspended, share, "/wide", True))
     person = Person("sso", "000001")
-    store.query("personal_tokens", lambda reader: reader.personal_tokens(person, store.now_ms, is_session=True))
+    store.query(
+        "read_personal_tokens",
+        lambda reader: reader.run_query(read_personal_tokens, person, store.now_ms, is_session=True),
+    )
 
 
 def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     revision = store.reader.revision()
-    version = store.reader.open("/chunks")
+    version = store.reader.run_query(open_version, "/chunks")
     upload = store.reader.run_query(find_upload, "large")
     assert version is not None
     assert upload is not None
     middle = store.size // 2 * CHUNK_BYTES
     old_versions = [
-        (query, path, StoreRevision(store.reader.history(path, limit=2).entries[1].at))
-        for query in (Reader.stat, Reader.open)
+        (query, path, StoreRevision(store.reader.run_query(list_path_history, path, limit=2).entries[1].at))
+        for query in (stat_path, open_version)
         for path in ("/hot", "/again", "/bucket/hot", "/bucket/marked", "/locked/hot")
     ]
     return [
         *old_versions,
-        (Reader.object_lock, store.stat("/locked/hot")),
-        (Reader.names_revision, store.stat("/bucket").inode),
+        (read_object_lock, store.stat("/locked/hot")),
+        (read_names_revision, store.stat("/bucket").inode),
         (read_content, version.content, middle, middle + 1),
-        (Reader.chunk_digests, version.content, middle, middle + 1),
+        (read_chunk_digests, version.content, middle, middle + 1),
         (find_unpatched_chunks, version.content, 0, version.stat.size, 10),
         (find_patched, version.content),
         (load_upload, upload.id),
         (find_upload, "large"),
         (load_upload_chunks, upload.id, middle, middle + 1),
         (load_last_upload_chunks, upload.id, 0, upload.offset, 30),
-        (Reader.events, revision - 1),
-        (Reader.timeline_id_at, revision),
-        (Reader.require_revision_on_timeline, revision, None),
+        (list_events, revision - 1),
+        (read_timeline_id_at, revision),
+        (require_on_timeline, revision, None),
         (load_stored_result, "00000001"),
         (load_quota, "/wide"),
         (load_pruned_histories, "/"),
         (find_entry_of_hold, ReadHold("/bucket/hot", revision)),
-        (Reader.kept_usage, "/bucket"),
+        (read_kept_usage, "/bucket"),
         (find_history_policy, "/bucket/hot"),
         (list_history_policies_in, "/bucket"),
         (has_lasting_kept_rows, "/bucket", store.now_ms),
         (may_have_versions, "/bucket/jobs/unused"),
         (find_object_lock_configuration, "/locked/hot"),
-        (Reader.is_chunk_referenced, digest(1)),
+        (is_chunk_referenced, digest(1)),
         (are_public_versions_suspended, "/bucket/hot"),
         (load_authors, [revision]),
         (load_lifecycle, "/b000000"),
@@ -103,26 +139,26 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     now_ms = store.now_ms
     without_arguments = (
         Reader.applied_position,
-        Reader.are_standby_paths_read_only,
-        Reader.bindings,
+        is_standby_read_only,
+        read_bindings,
         Reader.clock_ms,
-        Reader.cluster_identity,
-        Reader.cors_origins,
+        read_cluster_identity,
+        read_cors_origins,
         load_erasure_log_indexes,
-        Reader.failed_replication_paths,
-        Reader.has_quotas,
+        read_failed_paths,
+        has_quotas,
         is_anything_locked,
-        Reader.is_visible_revision_pinned,
-        Reader.lag_reports,
-        Reader.last_chunk_seq,
+        is_visible_revision_pinned,
+        read_lag_reports,
+        last_chunk_seq,
         Reader.newest_revision,
         Reader.placement,
         load_read_holds,
-        Reader.replicated_objects,
+        read_replicated_objects,
         Reader.revision,
-        Reader.settings,
+        read_cluster_settings,
         load_snapshots,
-        Reader.standby_marker,
+        read_standby_marker,
         load_backup_reports,
         has_unreferenced_contents,
         is_storage_declared_encrypted,
@@ -130,22 +166,22 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
     )
     return [
         *((query,) for query in without_arguments),
-        (Reader.is_prune_due, now_ms),
-        (Reader.has_uploads,),
-        (Reader.has_expired_uploads, now_ms),
-        (Reader.snapshot_overdue_ms, now_ms),
+        (needs_pruning, now_ms),
+        (has_uploads,),
+        (has_expired_uploads, now_ms),
+        (read_snapshot_overdue_ms, now_ms),
         (is_token_valid, 1, now_ms),
         (load_expiry_ms, 1),
-        (Reader.s3_secret, "000001"),
+        (read_s3_secret, "000001"),
         (find_access_policy, "000001"),
-        (Reader.is_share_valid, store.reader.share(name="000001"), now_ms),
-        (Reader.public_shares, "/wide/000001", now_ms),
-        (Reader.bucket_policy_shares, "/wide", now_ms),
-        (Reader.shares_created_by_token, "000001"),
+        (is_share_valid, store.reader.run_query(read_share, name="000001"), now_ms),
+        (read_public_shares, "/wide/000001", now_ms),
+        (read_bucket_policy_shares, "/wide", now_ms),
+        (read_shares_of_token, "000001"),
         (find_lease, "000001", now_ms),
-        (Reader.file_locks, "/hot", now_ms),
-        (Reader.delegation, "/hot", now_ms),
-        (Reader.delegations, lease(store), now_ms),
+        (read_file_locks, "/hot", now_ms),
+        (read_delegation, "/hot", now_ms),
+        (read_delegations, lease(store), now_ms),
         (load_token_uses, [1]),
         (list_due_passes, now_ms + 10**6, 10),
         (longest_overdue_ms, now_ms + 10**6),

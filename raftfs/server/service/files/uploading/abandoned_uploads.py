@@ -27,6 +27,7 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import UploadSummary, find_upload, summarize_uploads
 from raftfs.server.state.commands import UploadAbort
+from raftfs.server.state.reads.housekeeping import has_uploads
 
 _log = logging.getLogger(__name__)
 
@@ -126,7 +127,7 @@ class AbandonedUploadReaper:
         own, condemned = set(self._own), set(self._condemned)
         existing: set[int] = set()
         candidates: list[_Candidate] = []
-        if self._reader.has_uploads():
+        if self._reader.run_query(has_uploads):
             existing, candidates = await self._housekeeping.call(_search_state)
         self._own -= own - existing
         self._condemned -= condemned - existing

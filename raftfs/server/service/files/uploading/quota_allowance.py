@@ -26,6 +26,8 @@ from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import find_upload, summarize_uploads
 from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.files.standby import read_only_reason
+from raftfs.server.state.reads.housekeeping import has_quotas
+from raftfs.server.state.reads.standby import is_standby_read_only, read_standby_marker
 
 _TALLY_AGE_S_MAX: Final = 5.0  # a tally lacks the exempt uploads since its count, and those that had no quota
 _RECOUNT_S: Final = 0.1  # between the counts for uploads that are waiting
@@ -133,7 +135,7 @@ class QuotaAllowance:
     def _find_limits(self, claim: UploadClaim) -> list[_Limit]:
         found = []
         with self._reader.transaction_without_waiting():
-            if not self._reader.has_quotas() or self._is_exempt(claim):
+            if not self._reader.run_query(has_quotas) or self._is_exempt(claim):
                 return []
             # Staged data may name the directory itself as its path.
             for directory in (claim.path, *paths.ancestors(claim.path)):
@@ -151,7 +153,7 @@ class QuotaAllowance:
         if claim.write.is_exact_copy:
             return True
         # Replicators of 0.5.0 and older do not say so, but nobody else can write to a standby's paths.
-        stored = self._reader.standby_marker() if self._reader.are_standby_paths_read_only() else None
+        stored = self._reader.run_query(read_standby_marker) if self._reader.run_query(is_standby_read_only) else None
         return stored is not None and read_only_reason(stored.marker, claim.path) is not None
 
     async def _extend_when_others_fit(self, claim: UploadClaim, size: int, found: Sequence[_Limit]) -> None:

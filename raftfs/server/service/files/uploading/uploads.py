@@ -66,6 +66,9 @@ from raftfs.server.state.commands import (
     UploadState,
 )
 from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.reads.housekeeping import has_quotas
+from raftfs.server.state.reads.standby import is_standby_read_only
 from raftfs.server.state.tables.idempotency import load_stored_result
 from raftfs.server.state.version_tables.locked_versions import find_object_lock_configuration
 
@@ -402,7 +405,10 @@ class UploadService:
 
     def _commit_may_be_rejected(self, command: CommitCommand, size: int) -> bool:
         """Return True if the local state suggests that a write of ``size`` bytes will be rejected."""
-        existing, parent = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
+        existing, parent = (
+            self._reader.run_query(stat_path, command.path),
+            self._reader.run_query(stat_path, paths.split(command.path)[0]),
+        )
         if isinstance(command, Append):
             rejected = command.offset not in (None, 0 if existing is None else existing.size)
             rejected |= existing is None and not command.create
@@ -419,11 +425,11 @@ class UploadService:
         else:
             rejected |= not command.parents if parent is None else not parent.is_directory
         rejected |= command.if_match not in (None, existing and existing.revision)
-        return rejected or self._may_exceed_quota(command.path, size) or self._reader.are_standby_paths_read_only()
+        return rejected or self._may_exceed_quota(command.path, size) or self._reader.run_query(is_standby_read_only)
 
     def _may_exceed_quota(self, path: str, size: int) -> bool:
         """Return True if a new file of ``size`` bytes at the path would exceed the quota of a directory above it."""
-        if not self._reader.has_quotas():
+        if not self._reader.run_query(has_quotas):
             return False
         while path != paths.ROOT:
             path = paths.split(path)[0]

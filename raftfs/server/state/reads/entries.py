@@ -1,0 +1,100 @@
+"""Lookups of one file or directory."""
+
+from __future__ import annotations
+
+from raftfs.common.revisions import StoreRevision
+from raftfs.compatibility.formats import Since
+from raftfs.errors import IsADirectory, NotADirectory, NotFound, Pruned
+from raftfs.server.state.commands import (
+    FileVersion,
+    Stat,
+)
+from raftfs.server.state.object_lock_records import ObjectLock
+from raftfs.server.state.queries.listing import (
+    TreeView,
+)
+from raftfs.server.state.reads.connection import ReadConnection
+from raftfs.server.state.storage.packs import (
+    CorruptContent,
+)
+from raftfs.server.state.tables import namespace
+from raftfs.server.state.tables.directory_times import names_revision, with_names_changed
+from raftfs.server.state.tables.namespace import VersionRow
+from raftfs.server.state.version_tables.kept_versions import (
+    find_imported_version_at,
+)
+from raftfs.server.state.version_tables.locked_versions import rows_of_data, supports_object_lock
+from raftfs.server.state.version_tables.read_holds import find_held_version
+from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
+
+
+def stat_path(db: ReadConnection, path: str, revision: StoreRevision | None = None) -> Stat | None:
+    found = _find(db, path, revision)
+    if found is None:
+        return None
+    stat = namespace.to_stat(path, found)
+    if found.is_directory and has_directory_times(db, revision):
+        return with_names_changed(db, stat)
+    return stat
+
+
+def open_version(db: ReadConnection, path: str, revision: StoreRevision | None = None) -> FileVersion | None:
+    """Return a file version, or None if the file does not exist. The bytes are included if the file is small and
+    not corrupt; otherwise use ``read_content``. Raises IsADirectory."""
+    found = _find(db, path, revision)
+    if found is None:
+        return None
+    if found.content is None:
+        raise IsADirectory(f"{path} is a directory")
+    row = db.execute("SELECT data FROM content WHERE id = ?", (found.content,)).fetchone()
+    try:
+        first = None if row is None else db.packs.read(found.content, row[0])
+    except CorruptContent:
+        first = None
+    data = None if first is None or len(first) < found.size else first[: found.size]
+    return FileVersion(namespace.to_stat(path, found), found.content, data)
+
+
+def read_names_revision(db: ReadConnection, inode: int) -> int | None:
+    """Return the revision of a directory's last change of names, or None if the format does not record it."""
+    return names_revision(db, inode) if has_directory_times(db, None) else None
+
+
+def read_object_lock(db: ReadConnection, stat: Stat) -> ObjectLock | None:
+    """Return the lock of a version, if it has one. A lock disappears soon after it has ended."""
+    rows = rows_of_data(db, stat.path, stat.contents_revision) if supports_object_lock(db) else []
+    lock = rows[0].protection.to_object_lock() if rows else None
+    return None if lock == ObjectLock() else lock
+
+
+def _find(db: ReadConnection, path: str, revision: StoreRevision | None) -> VersionRow | None:
+    """Look up a path at a requested revision. A retained version is found even if that revision was pruned."""
+    if (addressed := find_outside_tree(db, path, revision)) is not None:
+        return addressed
+    try:
+        return namespace.find(db, path, db.resolve_revision(revision))
+    except Pruned:
+        if revision is None or (retained := find_retained_version_at(db, path, revision)) is None:
+            raise
+        return retained
+
+
+def find_outside_tree(db: ReadConnection, path: str, revision: StoreRevision | None) -> VersionRow | None:
+    """Return the held or imported version that has exactly this address, if any."""
+    if revision is None or not 0 < revision < db.newest_revision():
+        return None
+    return find_held_version(db, path, revision) or find_imported_version_at(db, path, revision)
+
+
+def require_directory(db: ReadConnection, path: str, revision: int | None, *, placeholders: bool = False) -> VersionRow:
+    found = TreeView(db, revision, placeholders=placeholders).find(path)
+    if found is None:
+        raise NotFound(f"{path} does not exist")
+    if not found.is_directory:
+        raise NotADirectory(f"{path} is a file")
+    return found
+
+
+def has_directory_times(db: ReadConnection, revision: StoreRevision | None) -> bool:
+    """Return True if a read shows the last change of names. It has no history, so reads of the past lack it."""
+    return revision is None and db.data_format() >= Since.DIRECTORY_TIMES
