@@ -19,7 +19,7 @@ T = TypeVar("T")
 Report = Callable[[str], None]
 
 _WITNESS_COPIES: Final = 2
-_WITNESS_PAGE: Final = "docs/operations/kubernetes-witness.md"
+_WITNESS_PAGE: Final = "docs/operations/kubernetes.md#install-with-a-witness"
 
 
 async def prepare(

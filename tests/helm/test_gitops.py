@@ -15,7 +15,6 @@ from tests.support.ports import free_address
 
 pytestmark = pytest.mark.cluster
 
-_PAGE = "docs/operations/kubernetes-gitops.md"
 _CHECK = ("Job", "files-raftfs-upgrade-check")
 
 
@@ -25,7 +24,7 @@ def _job_phases(objects: Objects) -> dict[str, str | None]:
 
 
 def test_argo_cd_runs_the_jobs_in_each_sync_and_keeps_the_marker() -> None:
-    application = yaml.safe_load(manual.example("Argo CD", "kind: Application", _PAGE))
+    application = yaml.safe_load(manual.example("Argo CD", "kind: Application"))
     objects = render(**application["spec"]["source"]["helm"]["valuesObject"], serviceAccount={"create": True})
     # The gateways are not healthy before they have their tokens, so PostSync would never come.
     assert _job_phases(objects) == {"upgrade-check": "PreSync", "rollback-check": "ignored", "setup": "Sync"}
@@ -39,7 +38,7 @@ def test_argo_cd_runs_the_jobs_in_each_sync_and_keeps_the_marker() -> None:
 
 
 def test_a_new_checksum_reruns_the_setup_and_restarts_nothing() -> None:
-    spec = yaml.safe_load(manual.example("Flux", "kind: HelmRelease", _PAGE))["spec"]
+    spec = yaml.safe_load(manual.example("Flux", "kind: HelmRelease"))["spec"]
     [source] = spec["valuesFrom"]
     section, key, name = source["targetPath"].split(".")
     before, after = (

@@ -83,7 +83,7 @@ members:
   extraVolumes: []
   extraVolumeMounts: []
 
-# A third member with a small volume, for `members.replicas: 2` (docs/operations/kubernetes-witness.md). Choose this at
+# A third member with a small volume, for `members.replicas: 2` (docs/operations/kubernetes.md). Choose this at
 # the installation. The witness takes all values that are not listed here from `members`.
 witness:
   enabled: false
@@ -236,7 +236,7 @@ prometheus:
   # The labels by which your Prometheus selects these objects.
   labels: {}
 
-# A CronJob that creates, verifies and prunes complete backups (docs/operations/kubernetes-backup.md). It requires
+# A CronJob that creates, verifies and prunes complete backups (docs/operations/kubernetes-maintenance.md). It requires
 # members.config.backup_recipients.
 backup:
   enabled: false
@@ -301,7 +301,7 @@ csi:
     unsavedDir: /var/lib/raftfs-csi
     # The most volumes in use on one node, which the scheduler respects; 0 is no limit.
     maxVolumes: 0
-    # What one volume may use of a node; see docs/operations/kubernetes-volume-limits.md. Sizes are in Mi or Gi.
+    # What one volume may use of a node; see docs/how-to/kubernetes-volumes.md. Sizes are in Mi or Gi.
     limits:
       # Of its mount process, at least 256Mi. A mount that exceeds it is restarted, and its pods are evicted.
       memory: 512Mi

@@ -14,13 +14,12 @@ from tests.kubernetes.harness import argo_cd, images, manual
 from tests.kubernetes.harness.cluster import Kubernetes, Object, expect
 from tests.kubernetes.scenario import KubernetesScenario
 
-_PAGE: Final = "docs/operations/kubernetes-gitops.md"
 _SMALL: Final = {"replicas": 1, "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}}}
 
 
 async def sync_and_rotate(scenario: KubernetesScenario) -> None:
     """The first sync creates the Secrets too, the second changes nothing, and the third rotates credentials."""
-    application = yaml.safe_load(manual.example("Argo CD", "kind: Application", _PAGE))
+    application = yaml.safe_load(manual.example("Argo CD", "kind: Application"))
     values = application["spec"]["source"]["helm"]["valuesObject"]
     values |= {"image": {"repository": images.REPOSITORY}, "members": _SMALL, "s3": _SMALL}
     values["frontend"] = {"enabled": False}

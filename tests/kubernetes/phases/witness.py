@@ -19,7 +19,6 @@ from tests.kubernetes.harness.cluster import Kubernetes, expect
 from tests.kubernetes.phases import enlargement, upgrade
 from tests.kubernetes.scenario import KubernetesScenario
 
-_PAGE: Final = "docs/operations/kubernetes-witness.md"
 _NAMESPACE: Final = "with-witness"
 _SURVIVOR: Final = "raftfs-0"
 _LOST: Final = "raftfs-1"
@@ -58,7 +57,7 @@ async def witness(scenario: KubernetesScenario) -> None:
 
 async def _install(scenario: KubernetesScenario) -> None:
     release = scenario.release
-    for section, values in yaml.safe_load(manual.example("Install with a witness", "enabled", _PAGE)).items():
+    for section, values in yaml.safe_load(manual.example("Install with a witness", "enabled")).items():
         release.set({f"{section}.{key}": value for key, value in values.items()})
     release.set({"frontend.replicas": 1, "s3.replicas": 1})
     release.set({"witness.resources.requests": {"cpu": "5m", "memory": "32Mi"}})
@@ -111,7 +110,7 @@ async def _enlarge(scenario: KubernetesScenario) -> None:
     pods = await release.pod_uids()
     release.set({"witness.storage.size": enlargement.NEW_SIZE})
     async with enlargement.storage_provider(scenario.kubernetes):
-        await _follow(scenario, manual.example("Enlarge the witness's volume", "--cascade=orphan", _PAGE))
+        await _follow(scenario, manual.example("Enlarge the witness's volume", "--cascade=orphan"))
     await enlargement.expect_enlarged(scenario, f"{release.name}-witness", 1)
     expect(await release.pod_uids() == pods, "enlarging the witness's volume has restarted members")
 
@@ -134,7 +133,7 @@ async def _convert(scenario: KubernetesScenario) -> None:
     pods = await release.pod_uids()
     release.members.remove(_WITNESS)
     scenario.workload.reconnect()
-    await _follow(scenario, manual.example("Change to three data members", "cluster remove", _PAGE))
+    await _follow(scenario, manual.example("Change to three data members", "cluster remove"))
     release.members.append("raftfs-2")
     await scenario.expect_recovery()
     await _expect_placement(scenario, 0, None)

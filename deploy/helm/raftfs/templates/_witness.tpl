@@ -3,11 +3,11 @@
 {{- $replicas := int .Values.members.replicas -}}
 {{- if (.Values.witness).enabled -}}
 {{- if not (has $replicas (list 2 3)) -}}
-{{- fail "witness.enabled needs members.replicas=2, or 3 while you change to three data members; see docs/operations/kubernetes-witness.md" -}}
+{{- fail "witness.enabled needs members.replicas=2, or 3 while you change to three data members; see docs/operations/kubernetes.md#install-with-a-witness" -}}
 {{- end -}}
 {{ include "raftfs.name" . }}-witness-0
 {{- else if eq $replicas 2 -}}
-{{- fail "members.replicas=2 needs witness.enabled=true, because two members stop when either fails; see docs/operations/kubernetes-witness.md" -}}
+{{- fail "members.replicas=2 needs witness.enabled=true, because two members stop when either fails; see docs/operations/kubernetes.md#install-with-a-witness" -}}
 {{- end -}}
 {{- end -}}
 

@@ -2,7 +2,7 @@
 {{- $values := .Values.backup | default dict }}
 {{- if or $values.enabled $values.restorePod }}
 {{- $name := include "raftfs.name" . }}
-{{- $claim := required "backup.claimName is required: create a claim on storage outside the cluster (docs/operations/kubernetes-backup.md)" $values.claimName }}
+{{- $claim := required "backup.claimName is required: create a claim on storage outside the cluster (docs/operations/kubernetes-maintenance.md#schedule-backups)" $values.claimName }}
 {{- if regexMatch "[:/]" (toString $claim) }}
 {{- fail (printf "backup.claimName: %s is not the name of a PersistentVolumeClaim. Backups are written to a volume, not to a URL or a remote location. To copy them to a bucket, set backup.offsite" $claim) }}
 {{- end }}
