@@ -49,6 +49,7 @@ STAGES = {
         "deploy/test_package_help.py",
         "docs/test_code_references.py",
         "docs/test_command_lines.py",
+        "docs/test_printed_links.py",
         "repository/test_import_rules.py",
         "repository/test_python_builds.py",
         "server/api/files/test_slow_downloads.py",

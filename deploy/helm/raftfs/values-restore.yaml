@@ -1,6 +1,6 @@
 # Pass this after your own values to install an empty store that nothing writes to, so that a backup can be restored
-# into it (docs/operations/kubernetes-maintenance.md). Never pass it to a release that is in use: it removes the gateways and
-# the CSI driver.
+# into it (docs/operations/kubernetes-maintenance.md). Never pass it to a release that is in use: it removes the
+# gateways and the CSI driver.
 
 # A restore rejects directories that differ from the backup, and does not replace existing credentials.
 apply: null
