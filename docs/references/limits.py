@@ -44,7 +44,7 @@ SECTIONS = {
     "Per node": {
         "WATCHERS_MAX": "Concurrent watches",
         "ARCHIVES_ENTRIES_MAX": "Entries of all ZIP downloads in progress; one token gets half",
-        "ARCHIVE_OVERHEAD_ENTRIES": "Entries that each ZIP download counts in addition to its own",
+        "ARCHIVE_OVERHEAD_ENTRIES": "Fixed overhead of each ZIP download, counted toward those entries",
         "UPLOADS_BYTES_MAX": "Memory for the chunks of uploads; tokens take turns when it is full",
         "READ_BYTES_MAX": "Memory for the chunks of downloads; further downloads are sent in blocks",
         "READ_AHEAD_BYTES_MAX": "Memory for read-ahead",
