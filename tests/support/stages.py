@@ -118,6 +118,7 @@ STAGES = {
         "system/api_clients/",
         "system/client_faults/",
         "system/corruption/",
+        "system/disks/",
         "system/faults/",
         "system/hosts/",
         "system/install/",
