@@ -27,7 +27,7 @@ def render_summary(plain: Result, secure: Result, workloads: Sequence[str]) -> s
     for name in dict.fromkeys([*workloads, *map(_worst_workload, variants)]):
         row = plain.rows[name]
         values = [quantity(row.median(column), row.unit) for column in plain.columns]
-        speedups = [_speedup(result.rows[name], result.peers, result.rounds) for result in variants]
+        speedups = [speedup(result.rows[name], result.peers, result.rounds) for result in variants]
         rows.append([name, *values, *speedups])
     header = [f"workload ({plain.machine.cores} cores)", *plain.columns, "speedup", "with TLS and access control"]
     return table(header, rows)
@@ -85,7 +85,7 @@ def _values_table(result: Result) -> str:
     for name, peers in _comparisons(result.peers).items():
         header.append(f"speedup over {name}")
         for cells, row in zip(rows, result.rows.values(), strict=True):
-            cells.append(_speedup(row, peers, result.rounds))
+            cells.append(speedup(row, peers, result.rounds))
     if any(row.ratio is not None for row in result.rows.values()):
         header.append("ratio")
         for cells, row in zip(rows, result.rows.values(), strict=True):
@@ -99,7 +99,7 @@ def _comparisons(peers: list[str]) -> dict[str, list[str]]:
     return best | {peer: [peer] for peer in peers[:1]}
 
 
-def _speedup(row: Row, peers: list[str], rounds: int) -> str:
+def speedup(row: Row, peers: list[str], rounds: int) -> str:
     if (speedups := row.speedups(peers)) is None:
         return ""
     median, worst, best = speedups

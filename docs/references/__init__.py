@@ -86,6 +86,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "invariants of locked versions": partial(schema.render_invariants, locked_versions),
     "invariants of hidden versions": partial(schema.render_invariants, withheld_versions, forgotten),
     **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
+    "summary of results": performance.render_summary,
     "busiest processes": performance.render_busiest,
     "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,

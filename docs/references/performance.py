@@ -17,6 +17,30 @@ _HEADLINE_WORKLOADS = (
     "boto3: put 4 KiB under a new prefix",
     "boto3: get 4 KiB",
 )
+_SUMMARY_WORKLOADS = {
+    "Concurrent S3 puts of 4 KiB": ("s3", "Put 4 KiB", "MinIO"),
+    "Concurrent S3 gets of 4 KiB": ("s3", "Get 4 KiB", "MinIO"),
+    "S3 listings of 1,000 keys": ("s3", "List 1,000 keys", "MinIO"),
+    "Sequential write on a mount": ("mount", "Sequential write of 320 MiB", "GlusterFS"),
+    "Upload of a tree with rclone and TLS": ("s3_clients_tls", "`rclone copy`, upload", "MinIO"),
+    "Upload of 64 MiB with boto3 and TLS": ("s3_clients_tls", "boto3: multipart upload of 64 MiB", "MinIO"),
+    "Upload of 64 MiB over 1 Gbit/s": ("network", "2 ms: Put 64 MiB", "MinIO"),
+    "Random writes with fsync on a mount": ("mount", "Random 4 KiB writes with fsync", "GlusterFS"),
+}
+"""Label → set, row and the system that it is compared with."""
+
+
+def render_summary() -> str:
+    """Return the table with which the page on performance opens."""
+    rows = []
+    for label, (name, workload, peer) in _SUMMARY_WORKLOADS.items():
+        result = results.load(RESULTS, name)
+        if result is None:
+            continue
+        row = result.rows[workload]
+        value = tables.quantity(row.median(results.RAFTFS), row.unit)
+        rows.append([label, value, peer, tables.speedup(row, [peer], result.rounds)])
+    return tables.table(["workload", "raftfs", "compared with", "speedup"], rows)
 
 
 def render_set(name: str) -> str:
