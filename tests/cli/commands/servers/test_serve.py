@@ -154,6 +154,8 @@ def test_store_grows_to_three_nodes_as_the_manual_says(
             assert program == "export" or run(words) == 0
         return capfd.readouterr().out
 
+    recipe, *_ = code_blocks((ROOT / "docs/operations/certificates.md").read_text().replace("10.0.0.", "127.0.0.1"))
+    follow("\n".join(line for line in recipe.text.splitlines() if line.startswith("$")))
     config = config.replace("HASH", follow(prepare).split()[-1]) + "\nbackfill_period_s = 0.2\n"  # to save time
     for folder in folders[1:]:
         shutil.copytree("certs", folder / "certs")
