@@ -345,10 +345,10 @@ class NodeConfig(PublicConfig):
     """The members of the cluster, including this node."""
     client_listen: str | None = None
     """host:port on which the HTTP API listens, if it differs from the address that clients use. Default: the address in
-    this member's `url`."""
+    this member's `url`. `:port` means all IPv4 and IPv6 addresses."""
     peer_listen: str | None = None
     """host:port on which the peer port listens, if it differs from the address that other nodes use. Default: this
-    member's `peer`."""
+    member's `peer`. `:port` means all IPv4 and IPv6 addresses."""
     peer_tls: PeerTLS | None = None
     """Mutual TLS for the peer port (traffic between nodes)."""
     client_tls: ClientTLS | None = None
@@ -446,6 +446,8 @@ class NodeConfig(PublicConfig):
             raise ValueError(
                 "[auth] without [client_tls] requires root_tokens; otherwise no client could create the first token"
             )
+        if not self.client_listen and self.client_address.startswith(":"):
+            raise ValueError(f"url {self.me.url} of {self.id} has no host")
         https = self.me.url.startswith("https://")
         if self.client_tls is not None and not https:
             raise ValueError(f"url {self.me.url} of {self.id} must begin with https://, because [client_tls] is set")
@@ -518,7 +520,7 @@ class FrontendConfig(PublicConfig):
     """Configuration of a frontend."""
 
     listen: str
-    """host:port on which the frontend listens."""
+    """host:port on which the frontend listens. `:port` means all IPv4 and IPv6 addresses."""
     nodes: Annotated[list[str], Field(min_length=1)]
     """URLs of one or more nodes. The frontend discovers the leader through them."""
     tls: FrontendTLS | None = None

@@ -51,8 +51,10 @@ def _path_warnings(config: object, table: str = "") -> Iterator[str]:
 
 
 def _address_warnings(what: str, address: str) -> list[str]:
-    from raftfs.common.net.addresses import wrong_address
+    from raftfs.common.net.addresses import is_port_only, wrong_address
 
+    if is_port_only(address):  # the configuration accepts this only as an address to listen on
+        return []
     problem = wrong_address(address)
     return [] if problem is None else [f"{what}: {problem}"]
 

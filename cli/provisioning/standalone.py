@@ -20,7 +20,7 @@ from raftfs.client.connections import Connection
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.common.backoff import Backoff
 from raftfs.common.disk import fsync
-from raftfs.common.net.addresses import in_the_clear, split_address
+from raftfs.common.net.addresses import in_the_clear, split_listen_address
 from raftfs.common.net.tokens import digest_of, make_token, read_token
 from raftfs.common.thread_pool import to_thread
 from raftfs.config import NodeConfig
@@ -34,7 +34,7 @@ from raftfs_cli.terminal import exit_codes
 
 log = logging.getLogger("raftfs.serve")
 
-_LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "[::1]"}
+_LOOPBACK_BY_WILDCARD: Final = {None: "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "[::1]"}
 _REQUEST_S_MAX: Final = 5.0
 _RETRY_S_MIN: Final = 0.25
 _RETRY_S_MAX: Final = 5.0
@@ -106,7 +106,7 @@ class StoreDirectory:
 
 def _local_url(listen: str) -> str:
     """Return the URL at which this machine can send a token to an HTTP port without TLS."""
-    host, port = split_address(listen)
+    host, port = split_listen_address(listen)
     url = f"http://{_LOOPBACK_BY_WILDCARD[host]}:{port}" if host in _LOOPBACK_BY_WILDCARD else f"http://{listen}"
     if in_the_clear(url):
         raise ConfigError(f"the S3 gateway cannot send its token to {listen} without TLS: listen on 0.0.0.0:{port}")

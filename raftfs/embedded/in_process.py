@@ -8,7 +8,7 @@ import os
 from contextlib import suppress
 
 from raftfs.common.fork_hooks import notice_fork
-from raftfs.common.net.addresses import split_address
+from raftfs.common.net.addresses import split_listen_address
 from raftfs.common.net.resolver import RESOLVER
 from raftfs.common.thread_pool import SERVER_THREADS
 from raftfs.config import NodeConfig
@@ -53,7 +53,7 @@ class InProcessNode(Node):
             pool.stop_idle_threads()
 
     async def _add_listen_address(self, address: str) -> None:
-        host, port = split_address(address)
+        host, port = split_listen_address(address)
         if port == 0:  # the next start gets another port, and 0 would match the application's unbound sockets
             return
         for ip in await RESOLVER.resolve_listen_address(host):

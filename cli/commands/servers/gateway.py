@@ -17,7 +17,9 @@ if TYPE_CHECKING:
     from raftfs.common.net.tls import Credentials
     from raftfs_cli.process.workers import ProcessOptions
 
-Listen = Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")]
+Listen = Annotated[
+    str, typer.Option(metavar="HOST:PORT", help="Address to listen on; :PORT means all IPv4 and IPv6 addresses.")
+]
 TlsCert = Annotated[Path | None, typer.Option(help="TLS certificate of the server (PEM).")]
 TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certificate (PEM).")]
 Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]

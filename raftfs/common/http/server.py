@@ -29,9 +29,16 @@ from raftfs.common.http.library_versions import check_library_versions
 from raftfs.common.http.proxies import NO_PROXIES, Headers, ReverseProxies
 from raftfs.common.http.request import ClientInfo, ConnectionPeer, Request
 from raftfs.common.http.response import problem_response
-from raftfs.common.net.addresses import split_address
-from raftfs.common.net.listener import BacklogDrainer, TlsListener, bind_sockets, start_plain_connection, stop_listening
-from raftfs.common.net.resolver import RESOLVER, resolve_listen_address_blocking
+from raftfs.common.net.addresses import split_listen_address
+from raftfs.common.net.listener import (
+    BacklogDrainer,
+    PlainListener,
+    TlsListener,
+    bind_sockets,
+    start_plain_connection,
+    stop_listening,
+)
+from raftfs.common.net.resolver import resolve_listen_address_blocking
 from raftfs.common.net.shared_listener import SharedListener
 from raftfs.common.net.tls import Contexts
 from raftfs.common.tracebacks import drop_variables_from_logs
@@ -81,14 +88,14 @@ class HttpServer:
         self._app, self._proxies = app, proxies
         # The fast path does not support a reverse proxy's path prefix.
         self._fast_path = None if proxies.path_prefix or _is_fast_path_off() else fast_path
-        self._host, self._port = _split_listen_address(address)
+        self._host, self._port = _split_allowing_port_zero(address)
         self._grace_s = grace_s
         self._connections_max, self._keep_alive_s = connections_max or _default_connections_max(), keep_alive_s
         self._shares = ConnectionShares(_token_connections_max(self._connections_max))
         self._tls = tls
         self._admission_policy = admission_policy or ApiAdmissionPolicy(proxies.path_prefix)
         self.admission: AdmissionController
-        self._listener: TlsListener | asyncio.Server | None = None
+        self._listener: TlsListener | PlainListener | None = None
         self._backlog: BacklogDrainer | None = None
         self._shared_listener: SharedListener | None = None
         self._publish_timer: asyncio.TimerHandle | None = None
@@ -128,11 +135,8 @@ class HttpServer:
     async def _listen(self) -> tuple[str, int]:
         """Start listening, and return the bound host and port."""
         if self._tls is None:
-            loop = asyncio.get_running_loop()
-            hosts = await RESOLVER.resolve_listen_address(self._host)
-            self._listener = await loop.create_server(
-                partial(HttpConnection, self), hosts, self._port, backlog=_LISTEN_BACKLOG
-            )
+            self._listener = PlainListener(partial(HttpConnection, self))
+            await self._listener.start(self._host, self._port, backlog=_LISTEN_BACKLOG)
             self._backlog = BacklogDrainer(self._listener, partial(HttpConnection, self))
         else:
             self._listener = self._create_tls_listener(self._tls)
@@ -272,7 +276,7 @@ class HttpServer:
 
 def bind_for_workers(address: str) -> list[socket.socket]:
     """Listen on host:port for workers that are forked later. Raises OSError, also if the port is in use."""
-    host, port = _split_listen_address(address)
+    host, port = _split_allowing_port_zero(address)
     return bind_sockets(resolve_listen_address_blocking(host), port, _LISTEN_BACKLOG)
 
 
@@ -288,9 +292,9 @@ def _token_connections_max(connections_max: int) -> int:
     return limit if files == resource.RLIM_INFINITY else min(limit, files // 8)
 
 
-def _split_listen_address(address: str) -> tuple[str, int]:
+def _split_allowing_port_zero(address: str) -> tuple[str | None, int]:
     host, _, port = address.rpartition(":")
-    return (host.strip("[]"), 0) if port == "0" else split_address(address)
+    return (host.strip("[]"), 0) if host and port == "0" else split_listen_address(address)
 
 
 _TLS_REQUIRED = encode_response(problem_response(TlsRequired(), write=False), close=True)

@@ -7,6 +7,8 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
+from raftfs.errors import ConfigError
+
 
 @lru_cache(256)  # clients check the URL of every request
 def in_the_clear(url: str) -> bool:
@@ -20,6 +22,22 @@ def split_address(address: str) -> tuple[str, int]:
     if not colon or not host or not port.isdecimal() or not 0 < int(port) < 65536:
         raise ValueError(f"address {address!r} is not host:port with a port from 1 to 65535")
     return host.strip("[]"), int(port)
+
+
+def is_port_only(address: str) -> bool:
+    """Return True for ``:port``, on which a server listens with all IPv4 and IPv6 addresses of its machine."""
+    port = address[1:]
+    return address.startswith(":") and port.isdecimal() and 0 < int(port) < 65536
+
+
+def split_listen_address(address: str) -> tuple[str | None, int]:
+    """Like ``split_address``, but also accept ``:port``, whose host is None. Raises ConfigError."""
+    if is_port_only(address):
+        return None, int(address[1:])
+    try:
+        return split_address(address)
+    except ValueError as error:
+        raise ConfigError(f"cannot listen: {error}") from None
 
 
 def wrong_address(address: str) -> str | None:
@@ -45,6 +63,8 @@ def lacks_brackets(url: str) -> bool:
 
 def is_loopback(address: str) -> bool:
     """Return True if only this machine can reach ``host:port``. Raises ValueError for a malformed address."""
+    if is_port_only(address):
+        return False
     if (problem := wrong_address(address)) is not None:
         raise ValueError(problem)
     return names_this_machine(split_address(address)[0])

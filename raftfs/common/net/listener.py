@@ -1,5 +1,8 @@
-"""A TLS listener that uses the newest certificate for each handshake and limits concurrent handshakes. asyncio's own
-server would keep one TLS context forever, and let any number of silent connections wait for a handshake."""
+"""The listeners of all servers, with and without TLS.
+
+The TLS listener uses the newest certificate for each handshake and limits concurrent handshakes. asyncio's own server
+would keep one TLS context forever, and let any number of silent connections wait for a handshake.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from raftfs.common.net.resolver import RESOLVER
+from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.small_tls_buffers import accept_with_small_buffers
 from raftfs.common.net.tls import Contexts, describe_expiry
 from raftfs.common.workers import per_worker
@@ -67,7 +70,7 @@ class TlsListener:
     def __repr__(self) -> str:
         return f"<TlsListener {self._name}, {len(self._handshakes)} handshakes>"
 
-    async def start(self, host: str, port: int, *, backlog: int = 100) -> None:
+    async def start(self, host: str | None, port: int, *, backlog: int = 100) -> None:
         """Start listening. Raises OSError if an address is in use or unavailable."""
         loop = asyncio.get_running_loop()
         addresses = await RESOLVER.resolve_listen_address(host)
@@ -188,14 +191,50 @@ class TlsListener:
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 
+class PlainListener:
+    """Accepts connections without TLS on all addresses of a host. ``factory`` creates their protocols."""
+
+    def __init__(self, factory: Callable[[], asyncio.BaseProtocol], resolver: Resolver = RESOLVER) -> None:
+        self.sockets: list[socket.socket] = []
+        self._factory = factory
+        self._resolver = resolver
+        self._servers: list[asyncio.Server] = []
+
+    async def start(self, host: str | None, port: int, *, backlog: int = 100) -> None:
+        """Start listening. Raises OSError if an address is in use or unavailable."""
+        loop = asyncio.get_running_loop()
+        addresses = await self._resolver.resolve_listen_address(host)
+        self.sockets = bind_sockets(addresses, port, backlog)
+        try:
+            for sock in self.sockets:
+                server = await loop.create_server(self._factory, sock=sock, backlog=backlog, start_serving=False)
+                self._servers.append(server)
+            for server in self._servers:
+                await server.start_serving()
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Stop accepting connections. Established connections stay open."""
+        for server in self._servers:
+            server.close()
+        for sock in self.sockets[len(self._servers) :]:  # a server closes its own
+            sock.close()
+
+    async def wait_closed(self) -> None:
+        for server in self._servers:
+            await server.wait_closed()
+
+
 class BacklogDrainer:
     """Accepts further queued connections of a plain-text server. uvloop accepts only one in each iteration of the event
     loop, so on a busy server a new client would wait for seconds behind a crowd that has arrived before it."""
 
-    def __init__(self, server: asyncio.Server, factory: Callable[[], asyncio.BaseProtocol]) -> None:
+    def __init__(self, listener: PlainListener, factory: Callable[[], asyncio.BaseProtocol]) -> None:
         self._loop = asyncio.get_running_loop()
         self._factory = factory
-        self._sockets = [socket.socket(fileno=os.dup(sock.fileno())) for sock in server.sockets]
+        self._sockets = [socket.socket(fileno=os.dup(sock.fileno())) for sock in listener.sockets]
         self._starting: set[asyncio.Task[None]] = set()
         for sock in self._sockets:
             sock.setblocking(False)
@@ -216,18 +255,31 @@ class BacklogDrainer:
 
 
 def bind_sockets(ip_addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
-    """Return a listening socket for each IP address. Raises OSError if an address is in use or unavailable."""
+    """Return a listening socket for each IP address; that of an IPv6 address accepts no IPv4 clients. A machine without
+    IPv6 uses only the IPv4 addresses, if there are any. Raises OSError if an address is in use or unavailable."""
     found = [one for ip in ip_addresses for one in socket.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
+    has_ipv4 = any(family == socket.AF_INET for family, *_ in found)
     sockets: list[socket.socket] = []
-    try:
+    with contextlib.ExitStack() as on_failure:
         for family, _, _, _, address in dict.fromkeys(found):
-            sockets.append(socket.create_server(address, family=family, backlog=backlog))
-    except OSError as error:
-        for sock in sockets:
-            sock.close()
-        where = ":".join(map(str, address[:2]))
-        raise OSError(error.errno, f"cannot listen on {where}: {os.strerror(error.errno or 0)}") from None
+            ip = str(address[0])
+            try:
+                sock = on_failure.enter_context(socket.create_server(address, family=family, backlog=backlog))
+            except OSError as error:
+                if family == socket.AF_INET6 and has_ipv4 and _is_ipv6_disabled(error, ip):
+                    continue
+                where = f"[{ip}]:{port}" if family == socket.AF_INET6 else f"{ip}:{port}"
+                raise OSError(error.errno, f"cannot listen on {where}: {os.strerror(error.errno or 0)}") from None
+            # Connections inherit this. asyncio sets it only for the listening sockets that it has created itself.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sockets.append(sock)
+        on_failure.pop_all()
     return sockets
+
+
+def _is_ipv6_disabled(error: OSError, ip: str) -> bool:
+    """A boot option removes the address family, and a sysctl all addresses, even that of loopback."""
+    return error.errno == errno.EAFNOSUPPORT or (error.errno == errno.EADDRNOTAVAIL and ip in ("::", "::1"))
 
 
 async def start_plain_connection(factory: Callable[[], asyncio.BaseProtocol], conn: socket.socket) -> None:
@@ -239,7 +291,7 @@ async def start_plain_connection(factory: Callable[[], asyncio.BaseProtocol], co
         conn.close()
 
 
-async def stop_listening(listener: asyncio.Server | TlsListener) -> None:
+async def stop_listening(listener: PlainListener | TlsListener) -> None:
     """Close a listener without leaking a connection that it has just accepted. asyncio sets up each connection in a
     new task, which abandons the socket if the listener is closed before the task starts."""
     try:

@@ -28,6 +28,7 @@ _REFRESH_WAIT_S: Final = 0.1  # wait for a refresh before using cached addresses
 _CACHED_NAMES_MAX: Final = 256
 _LISTEN_RETRY_S: Final = 1.0
 _LISTEN_S_MAX: Final = 60.0  # how long a starting server waits for the name server
+_ALL_INTERFACES: Final = ("0.0.0.0", "::")
 
 
 def _system_lookup(host: str) -> list[str]:
@@ -139,8 +140,11 @@ class Resolver:
         assert failure is not None, "a host has at least one address"
         raise failure
 
-    async def resolve_listen_address(self, host: str) -> list[str]:
-        """Like ``resolve``, but retry temporary DNS failures, so that they do not prevent a server from starting."""
+    async def resolve_listen_address(self, host: str | None) -> list[str]:
+        """Like ``resolve``, but retry temporary DNS failures, so that they do not prevent a server from starting.
+        None stands for all interfaces."""
+        if host is None:
+            return list(_ALL_INTERFACES)
         deadline_s = time.monotonic() + _LISTEN_S_MAX
         while True:
             try:
@@ -150,8 +154,10 @@ class Resolver:
             await asyncio.sleep(_LISTEN_RETRY_S)
 
 
-def resolve_listen_address_blocking(host: str) -> list[str]:
+def resolve_listen_address_blocking(host: str | None) -> list[str]:
     """Like ``Resolver.resolve_listen_address``, for a process that is going to fork and must start no thread."""
+    if host is None:
+        return list(_ALL_INTERFACES)
     deadline_s = time.monotonic() + _LISTEN_S_MAX
     while True:
         try:

@@ -21,10 +21,10 @@ import msgspec
 
 from raftfs.common.backoff import Backoff
 from raftfs.common.contexts import fresh_context
-from raftfs.common.net.addresses import split_address
+from raftfs.common.net.addresses import split_address, split_listen_address
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.frames import Connection
-from raftfs.common.net.listener import TlsListener, stop_listening
+from raftfs.common.net.listener import PlainListener, TlsListener, stop_listening
 from raftfs.common.net.paced_connection import PacedConnection
 from raftfs.common.net.resolver import RESOLVER, Resolver
 from raftfs.common.net.sockets import SupportsSetsockopt, end_when_unacked
@@ -183,12 +183,12 @@ class PeerTransport:
         self._roster = roster
         self._versions = versions
         self._cluster_id = cluster_id
-        self._listen = split_address(listen)
+        self._listen = split_listen_address(listen)
         self._tls = tls
         self._redial_s, self._resolver = redial_s, resolver
         self.addresses = addresses or AddressBook(roster.me)
         self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
-        self._server: asyncio.Server | TlsListener | None = None
+        self._server: PlainListener | TlsListener | None = None
         self._is_stopped = False
         self._incoming: set[Connection] = set()  # all open connections that this node accepted
         self._logged_rejections: dict[str, str] = {}
@@ -208,12 +208,10 @@ class PeerTransport:
         """Listen, and start dialing the other members. Raises OSError if the address cannot be bound."""
         host, port = self._listen
         if self._tls is None:
-            loop = asyncio.get_running_loop()
-            addresses = await self._resolver.resolve_listen_address(host)
-            self._server = await loop.create_server(self._accept, addresses, port, reuse_address=True)
+            self._server = PlainListener(self._accept, self._resolver)
         else:
             self._server = TlsListener("peer", self._tls, self._accept)
-            await self._server.start(host, port)
+        await self._server.start(host, port)
         self._roster.on_change = self._update_peers
         self._update_peers()
 
