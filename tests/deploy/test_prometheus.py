@@ -176,7 +176,7 @@ HEALTHY = {
     'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(30 * 86400),
     'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="peer"}': str(6 * 86400),  # short-lived
     'raftfs_certificate_warning_timestamp_seconds{instance="1",listener="peer"}': str(4 * 86400),
-    'raftfs_certificate_reload_failures_total{instance="1",listener="client"}': "0",
+    'raftfs_certificate_rejected{instance="1",listener="client"}': "0",
     'raftfs_http_request_seconds_count{instance="1",status="500"}': "0",
     'raftfs_http_request_seconds_count{instance="1",status="503"}': "0+5x150",
     'raftfs_member_format_version_max{instance="1",member="n2"}': "1",
@@ -239,7 +239,7 @@ UNHEALTHY = {
     "RaftfsCertificateExpires": {
         'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(13 * 86400)
     },
-    "RaftfsCertificateRefused": {'raftfs_certificate_reload_failures_total{instance="1",listener="client"}': "0+1x150"},
+    "RaftfsCertificateRefused": {'raftfs_certificate_rejected{instance="1",listener="client",cause="expired"}': "1"},
     "RaftfsServerErrors": {'raftfs_http_request_seconds_count{instance="1",status="500"}': "0+1x150"},
     "RaftfsTargetLags": {'raftfs_follow_lag_seconds{instance="1",source="c",target="d"}': "301"},
     "RaftfsFilesNotReplicated": {'raftfs_follow_failed_files{instance="1",source="c",target="d"}': "1"},

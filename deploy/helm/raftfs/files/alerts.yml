@@ -341,18 +341,20 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The TLS certificate of {{ $labels.instance }} ({{ $labels.listener }}) expires in {{ $value | humanizeDuration }}
+          summary: The TLS certificate of {{ $labels.instance }} ({{ $labels.listener }}) or its CA expires in {{ $value | humanizeDuration }}
           description: >-
             If the cluster was deployed with the Ansible playbooks, run `site.yml`, which issues a new certificate
             without a restart. Otherwise, replace the certificate files; the server reloads them automatically.
 
       - alert: RaftfsCertificateRefused
-        expr: increase(raftfs_certificate_reload_failures_total[1h]) > 0
+        expr: raftfs_certificate_rejected == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Server {{ $labels.instance }} ({{ $labels.listener }}) failed to load its new TLS certificate files
-          description: The previous certificate stays in use until it expires. Check the server's log for the reason.
+          summary: Server {{ $labels.instance }} rejects its new TLS certificate files ({{ $labels.cause }})
+          description: >-
+            The previous certificate stays in use. Correct or restore the files before the server restarts, because it
+            would then use them.
 
       - alert: RaftfsServerErrors
         expr: sum by (cluster, instance) (rate(raftfs_http_request_seconds_count{status="500"}[5m])) > 0

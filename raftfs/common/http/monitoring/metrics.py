@@ -108,14 +108,18 @@ class HttpMetrics(Collector):
         warning = GaugeMetricFamily("raftfs_certificate_warning_timestamp_seconds", text, labels=["listener"])
         text = "Number of times that changed certificate files failed to load, leaving the previous certificate in use"
         failures = CounterMetricFamily("raftfs_certificate_reload_failures", text, labels=["listener"])
+        text = "1 while the server rejects its certificate files for this cause, and keeps the previous certificate"
+        rejected = GaugeMetricFamily("raftfs_certificate_rejected", text, labels=["listener", "cause"])
         for each in self.certificates:
+            cause = each.reload_problem
+            rejected.add_metric([each.name, cause or ""], cause is not None)
             if each.expires_ms is not None:
                 expiry.add_metric([each.name], each.expires_ms / 1000)
             if each.warning_ms is not None:
                 warning.add_metric([each.name], each.warning_ms / 1000)
         for labels, row in self._counters.totals("reload_failures").items():
             failures.add_metric(labels, row[0])
-        return [expiry, warning, failures]
+        return [expiry, warning, failures, rejected]
 
     def scrape_response(self, accept: str = "") -> Response:
         """Return all metrics in the Prometheus text format, in the version that the Accept header requests."""
