@@ -398,8 +398,8 @@ class NodeConfig(PublicConfig):
     """A file outside `data_dir` that you create once the cluster has formed. If it exists at startup, a node without
     data never forms a new cluster, even if all members have lost their data; it waits to be added or replaced."""
     s3_url: str | None = None
-    """URL at which clients reach the S3 gateways. The dashboard shows it beside a new S3 key; it has no other effect.
-    `raftfs node run --s3-url` overrides it."""
+    """URL at which clients reach the S3 gateways. The dashboard shows it beside a new S3 key, and `raftfs doctor`
+    checks the certificate there. `raftfs node run --s3-url` overrides it."""
     s3_region: _Name | None = None
     """The `--region` of the S3 gateways, which the dashboard shows with `s3_url`."""
     backup_recipients: list[str] = []

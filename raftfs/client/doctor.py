@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
+from raftfs.client.certificate_check import check_certificates
 from raftfs.client.http.request import Request
 from raftfs.client.transfer_check import TransferCheck, check_transfers
 from raftfs.diagnosis import Diagnosis, HealthProblem, diagnose_cluster
@@ -28,7 +29,9 @@ _TRANSFER_IDLE_S_MAX: Final = 10.0
 async def diagnose(client: AsyncClient, extra: Sequence[HealthProblem] = ()) -> Diagnosis:
     """Diagnose the client's cluster. ``extra`` are findings from other sources to include in the result. Raises
     Unavailable or DeadlineExceeded if none of the client's endpoints responds."""
-    return await diagnose_cluster(_ClientQueries(client), extra)
+    found = await diagnose_cluster(_ClientQueries(client), extra)
+    problems = await check_certificates(client, found, partial(_connect_to, client, limits.DOCTOR_ASK_S_MAX))
+    return _add_problems(found, problems)
 
 
 async def diagnose_with_transfers(
@@ -37,8 +40,12 @@ async def diagnose_with_transfers(
     """Like ``diagnose``, but also write data and read it back. The diagnosis includes the problems of that check."""
     found = await diagnose(client, extra)
     check = await check_transfers(client, found, partial(_connect_to, client, _TRANSFER_IDLE_S_MAX))
-    findings = sorted([*found.findings, *check.problems], key=lambda finding: finding.severity)
-    return replace(found, findings=tuple(findings)), check
+    return _add_problems(found, check.problems), check
+
+
+def _add_problems(found: Diagnosis, problems: Sequence[HealthProblem]) -> Diagnosis:
+    findings = sorted([*found.findings, *problems], key=lambda finding: finding.severity)
+    return replace(found, findings=tuple(findings))
 
 
 def _connect_to(client: AsyncClient, timeout_s: float, url: str) -> AsyncClient:

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from raftfs import limits
+from raftfs.diagnosis.certificates import find_certificate_problems
 from raftfs.diagnosis.disks import find_disk_problems
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
-from raftfs.models import CertificateReport, NodeReport
+from raftfs.models import NodeReport
 
 _REDUNDANT_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
 """Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
@@ -38,15 +37,6 @@ _SLOW_FSYNC: Final = ProblemTemplate(
     "faster disk",
 )
 _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
-_CERT_REJECTED: Final = ProblemTemplate(
-    "warning", "certificate", "correct or restore the files before the node restarts, because it would then use them"
-)
-_CERT_EXPIRY: Final = ProblemTemplate(
-    "warning",
-    "certificate",
-    "run site.yml, or replace the certificate file, which the node reloads automatically; if systemd passes it as a "
-    "credential, restart the nodes one at a time",
-)
 
 
 def check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
@@ -75,22 +65,8 @@ def find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:
-        yield from _find_certificate_expiry(probe.id, certificate)
-        if certificate.reload_problem is not None:
-            yield _CERT_REJECTED.make_problem(probe.id, f"keeps its previous certificate: {certificate.reload_problem}")
+        yield from find_certificate_problems(probe.id, certificate)
     yield from check_member_list(report)
     for check in report.checks:
         if not check.ok and check.name not in _REDUNDANT_CHECKS:
             yield _NOT_READY.make_problem(probe.id, f"is not ready ({check.name}): {check.text}")
-
-
-def _find_certificate_expiry(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
-    """Report a certificate that has expired or expires soon, according to the local clock."""
-    if certificate.expires_ms is None:
-        return
-    left_s = certificate.expires_ms / 1000 - time.time()
-    is_early = certificate.warning_ms is not None and 1000 * time.time() < certificate.warning_ms
-    if left_s < limits.CERTIFICATE_WARNING_S and not is_early:
-        when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-        found = _CERT_EXPIRY.make_problem(where, f"its certificate ({certificate.name}) or that of its CA {when}")
-        yield replace(found, severity="critical") if left_s < 0 else found

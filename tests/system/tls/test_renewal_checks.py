@@ -8,6 +8,8 @@ import subprocess
 
 import pytest
 
+from raftfs import AsyncClient
+from raftfs.client.doctor import diagnose
 from raftfs.common.net import certificates, tls
 from raftfs.config import ClientTLS, NodeConfig
 from raftfs.errors import ConfigError
@@ -92,6 +94,36 @@ def test_doctor_and_the_check_of_files_name_the_cause(tmp_path):
         assert b"fails client authentication" in doctor.stdout
         with pytest.raises(ConfigError, match="fails client authentication"):
             check_files(config)
+
+
+def test_doctor_checks_frontends_and_gateways(tmp_path):
+    servers = ("frontend", "s3")
+
+    async def find_problems():
+        token = cluster.token.read_text().strip()
+        async with AsyncClient(cluster.url, ca=ca, token=token) as client:
+            diagnosis = await diagnose(client)
+        return [(one.where, one.what) for one in diagnosis.findings if one.about == "certificate"]
+
+    def install(server, **options):
+        new = issue_with_validity(ca.parent, tmp_path / "new", server, start_days=-300, **options)
+        shutil.copyfile(new.cert, ca.with_name(f"{server}.crt"))
+        shutil.copyfile(new.key, ca.with_name(f"{server}.key"))
+        cluster.kill(server, signal.SIGHUP)
+
+    def only_reports(text):
+        problems = asyncio.run(find_problems())
+        return {(where, text in what) for where, what in problems} == {(cluster.url_of(one), True) for one in servers}
+
+    with run_cluster(tmp_path / "cluster", nodes=1, tls=True, auth=True, s3=True) as cluster:
+        ca = NodeConfig.load(cluster.dir / "n1" / "raftfs.toml").peer_tls.ca
+        assert not asyncio.run(find_problems())
+        for server in servers:
+            install(server, end_days=-1)
+        wait_until("the rejections", lambda: only_reports("authentication: certificate has expired"))
+        for server in servers:
+            install(server, end_days=2)
+        wait_until("the warnings", lambda: only_reports("expires in 2.0 days"))
 
 
 def test_expiry_includes_only_the_issuing_ca(tmp_path):

@@ -1,0 +1,80 @@
+"""Checks the certificates of frontends and S3 gateways for ``raftfs doctor``, by reading their metrics.
+
+A cluster has no list of these servers, so only the client's endpoints and the nodes' ``s3_url`` are known. Either may
+be a proxy that hides the metrics, and ``s3_url`` may be unreachable from here; neither is a problem of the cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
+from raftfs.diagnosis import Diagnosis, HealthProblem
+from raftfs.diagnosis.certificates import find_certificate_problems, make_expiry_problem
+from raftfs.errors import NotTrusted, RaftfsError
+from raftfs.models import CertificateReport
+from raftfs.models.buckets import S3Address
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
+
+_SAMPLE: Final = re.compile(  # not for the listeners of nodes, whose status has their certificates
+    r'^raftfs_certificate_(\w+)\{(?:cause=(".*"),)?listener="(frontend|nodes)"\} (\S+)$', re.MULTILINE
+)
+
+
+async def check_certificates(
+    client: AsyncClient, diagnosis: Diagnosis, connect: Callable[[str], AsyncClient]
+) -> list[HealthProblem]:
+    """``connect`` returns a client with the same credentials for exactly one server."""
+    members = {probe.url for probe in diagnosis.probes}
+    reported = {finding.where for finding in diagnosis.findings}  # includes the endpoints that do not respond
+    requests = {url: Request("GET", "/metrics") for url in set(client.options.endpoints) - members - reported}
+    # With the system's CAs, the token could go to a third party that publishes the gateway, such as a CDN.
+    if client.options.ca is not None:
+        responding = [probe.url for probe in diagnosis.probes if probe.status is not None]
+        for url in await asyncio.gather(*(_fetch_s3_url(connect, member) for member in responding)):
+            if url is not None and url.startswith("https://"):
+                requests[url] = Request("GET", "/", query={"metrics": ""})
+    results = await asyncio.gather(*(_check_server(connect, url, requests[url]) for url in sorted(requests)))
+    return [problem for problems in results for problem in problems]
+
+
+async def _fetch_s3_url(connect: Callable[[str], AsyncClient], member_url: str) -> str | None:
+    with suppress(RaftfsError):  # an older release, or an outage that the diagnosis reports
+        async with connect(member_url) as member:
+            address = await member._fetch_json(Request("GET", "/v1/cluster/s3"), S3Address)
+            return address.url
+    return None
+
+
+async def _check_server(connect: Callable[[str], AsyncClient], url: str, request: Request) -> list[HealthProblem]:
+    try:
+        async with connect(url) as server:
+            metrics = await server._transport.send(request, read_response)
+    except RaftfsError as error:
+        if isinstance(error, NotTrusted) and error.is_expired:
+            return [make_expiry_problem(url, error.detail)]
+        return []
+    reports = _parse_reports(metrics.decode(errors="replace"))
+    return [problem for report in reports for problem in find_certificate_problems(url, report)]
+
+
+def _parse_reports(metrics: str) -> list[CertificateReport]:
+    reports: dict[str, CertificateReport] = {}
+    for metric, cause, listener, value in _SAMPLE.findall(metrics):
+        name = "tls" if listener == "frontend" else "nodes_tls"
+        report = reports.setdefault(name, CertificateReport(name=name, expires_ms=None))
+        if metric == "expiry_timestamp_seconds":
+            report.expires_ms = round(1000 * float(value))
+        elif metric == "warning_timestamp_seconds":
+            report.warning_ms = round(1000 * float(value))
+        elif metric == "rejected" and float(value):
+            report.reload_problem = json.loads(cause, strict=False)  # a label's escapes are a subset of JSON's
+    return list(reports.values())
