@@ -25,14 +25,16 @@ TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certif
 Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]
 
 
-def load_tls_credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
+def load_tls_credentials(
+    listen: str, cert: Path | None, key: Path | None, *, cluster_ca: str | None, insecure: bool
+) -> Credentials | None:
     """Return the listener's TLS credentials, or None without TLS. Raises BadParameter and ConfigError."""
     from raftfs.common.net.addresses import is_loopback
     from raftfs.common.net.tls import frontend_credentials
     from raftfs.config import FrontendTLS
 
     if cert is not None and key is not None:
-        return frontend_credentials(FrontendTLS(cert=cert, key=key))
+        return frontend_credentials(FrontendTLS(cert=cert, key=key), Path(cluster_ca) if cluster_ca else None)
     if cert is not None or key is not None:
         raise typer.BadParameter("--tls-cert and --tls-key must be used together")
     try:

@@ -104,7 +104,6 @@ def run(
 
         replica = None if node_data_dir is None else _local_replica(node_data_dir)
 
-    tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret, notify_token or [])
     formats = _parse_record_formats(notify_format or [], receivers)
     set_up_logging("INFO", log_format, "s3")
@@ -113,6 +112,7 @@ def run(
             "a day in lifecycle rules lasts only %d seconds", lifecycle_day
         )
     cluster = GatewayClient(**connection.client_kwargs()).options
+    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, insecure=insecure)
     domains = tuple(name.lower() for name in domain or ["localhost"])
     settings = S3GatewaySettings(region, domains, lifecycle_day, local_read_concurrency=local_read_concurrency)
     config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats, local_replica=replica)

@@ -39,9 +39,9 @@ def run(
         from raftfs_cli.process.serving import set_up_logging
         from raftfs_cli.process.workers import ProcessOptions
 
-    tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     set_up_logging("INFO", log_format, "webdav")
     cluster = GatewayClient(**connection.client_kwargs()).options
+    tls = load_tls_credentials(listen, tls_cert, tls_key, cluster_ca=cluster.ca, insecure=insecure)
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
 
     def create_server() -> WebdavServer:

@@ -422,15 +422,18 @@ def node_credentials(files: ClientPortFiles, *, ask: bool = False, host: str | N
     return Credentials("client", "client_tls", (cert, key, ca), load, uses)
 
 
-def frontend_credentials(files: ClientPortFiles) -> Credentials:
-    """Return the server-only credentials for a frontend's port. With a CA, clients may present a certificate."""
+def frontend_credentials(files: ClientPortFiles, cluster_ca: Path | None = None) -> Credentials:
+    """Return the server-only credentials for the port of a frontend or gateway. With a CA in ``files``, clients may
+    present a certificate. ``cluster_ca`` is that of the nodes."""
     cert, key, ca = files.cert, files.key, files.ca
 
     def load() -> LoadedContexts:
         server = server_context(cert, key, ca=ca, need=files.require_client_cert)
         return LoadedContexts(server, None, *_find_expiry(cert, ca))
 
-    uses = [Use("server", cert)]  # it does not know which CAs its clients trust
+    # The server cannot know which CA its clients trust, so any that it trusts itself will do.
+    own_cas = tuple(path for path in (ca, cluster_ca) if path is not None)
+    uses = [Use("server", cert), Use("server", None, further_cas=own_cas)]
     return Credentials("frontend", "tls", (cert, key, ca), load, uses)
 
 

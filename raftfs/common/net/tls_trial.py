@@ -12,11 +12,13 @@ _FLIGHTS: Final = 4  # of each side; a handshake has at most three
 
 class Use(NamedTuple):
     """A role in which a server presents its certificate to others, who trust ``ca``; None means the system's CAs. With
-    the certificate's own file as ``ca``, only its dates and usages are tried. ``name``: the host that they expect."""
+    the certificate's own file as ``ca``, only its dates and usages are tried. ``name``: the host that they expect.
+    ``further_cas``: others that they may trust instead."""
 
     role: Literal["server", "client"]
     ca: Path | None
     name: str | None = None
+    further_cas: tuple[Path, ...] = ()
 
 
 def find_handshake_failure(cert: Path, key: Path, use: Use) -> str | None:
@@ -38,6 +40,9 @@ def find_handshake_failure(cert: Path, key: Path, use: Use) -> str | None:
         verifier.load_default_certs()
     else:
         verifier.load_verify_locations(use.ca)
+    for ca in use.further_cas:
+        with suppress(OSError):  # reported where that file is required
+            verifier.load_verify_locations(ca)
     try:
         _shake_hands(server, client, use.name)
     except (ssl.SSLError, ValueError) as error:  # ValueError: a name that TLS cannot carry

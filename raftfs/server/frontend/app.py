@@ -161,7 +161,8 @@ def _credentials_of(request: Request) -> str:
 
 def load_certificates(config: FrontendConfig) -> tuple[Credentials | None, Credentials | None]:
     """Return the TLS credentials for the listening port and for connections to nodes. Raises ConfigError."""
-    tls = None if config.tls is None else frontend_credentials(config.tls)
+    cluster_ca = None if config.nodes_tls is None else config.nodes_tls.ca
+    tls = None if config.tls is None else frontend_credentials(config.tls, cluster_ca)
     return tls, None if config.nodes_tls is None else dialing_credentials(config.nodes_tls)
 
 

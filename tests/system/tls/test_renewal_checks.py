@@ -11,7 +11,7 @@ import pytest
 from raftfs import AsyncClient
 from raftfs.client.doctor import diagnose
 from raftfs.common.net import certificates, tls
-from raftfs.config import ClientTLS, NodeConfig
+from raftfs.config import ClientTLS, FrontendTLS, NodeConfig
 from raftfs.errors import ConfigError
 from raftfs.server.offline.check import check_files
 from raftfs.testing.processes import raftfs_command
@@ -22,6 +22,7 @@ LOADERS = {
     "peer": lambda files: tls.peer_credentials(files, "n1"),
     "node": lambda files: tls.node_credentials(files, ask=True, host="n1"),
     "frontend": tls.frontend_credentials,
+    "gateway": lambda files: tls.frontend_credentials(FrontendTLS(cert=files.cert, key=files.key), files.ca),
     "dialing": tls.dialing_credentials,
 }
 RENEWALS = {  # the differences from a good certificate, the reason, and who rejects it
@@ -29,9 +30,9 @@ RENEWALS = {  # the differences from a good certificate, the reason, and who rej
     "expired": ({"end_days": -1}, "has expired", LOADERS),
     "not yet valid": ({"start_days": 1}, "not yet valid", LOADERS),
     "no clientAuth": ({"usages": BOTH_USAGES[:1]}, "client authentication", ("peer", "node", "dialing")),
-    "no serverAuth": ({"usages": BOTH_USAGES[1:]}, "server authentication", ("peer", "node", "frontend")),
+    "no serverAuth": ({"usages": BOTH_USAGES[1:]}, "server authentication", ("peer", "node", "frontend", "gateway")),
     "other name": ({"name": "n2"}, "not valid for 'n1'", ("peer", "node")),
-    "unknown CA": ({"issuer": "other"}, "issuer", ("peer", "node", "dialing")),
+    "unknown CA": ({"issuer": "other"}, "issuer", LOADERS),
 }
 
 
@@ -69,6 +70,13 @@ def test_use_that_never_worked_prevents_no_renewal(files):
     assert credentials.reload()
     renew(files, end_days=-1)
     assert not credentials.reload()
+
+
+def test_gateway_may_change_to_a_ca_of_the_system(files, tmp_path, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "other" / "ca.crt"))
+    credentials = LOADERS["gateway"](files)
+    renew(files, issuer="other")
+    assert credentials.reload()
 
 
 async def test_certificate_is_adopted_when_it_becomes_valid(files):
