@@ -8,7 +8,6 @@ import json
 import logging
 import os
 import signal
-import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
@@ -19,6 +18,7 @@ from raftfs.common import process_tuning
 from raftfs.common.workers import current_worker, worker_index
 from raftfs.errors import RaftfsError
 from raftfs_cli.process.systemd import SystemdNotifier
+from raftfs_cli.terminal.journald import StderrHandler
 
 log = logging.getLogger("raftfs")
 
@@ -165,7 +165,7 @@ class _JsonLogFormatter(logging.Formatter):
 
 
 def set_up_logging(level: str, log_format: str, server: str) -> None:
-    handler = logging.StreamHandler(sys.stderr)
+    handler = StderrHandler()
     if log_format == "json":
         handler.setFormatter(_JsonLogFormatter(server))
     else:

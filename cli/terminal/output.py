@@ -172,14 +172,16 @@ def utc_date(ms: int | None) -> str:
 
 def report_error(error: BaseException) -> int:
     """Print an error as one line or as a JSON problem, and return its exit code."""
+    from raftfs_cli.terminal.journald import add_priority  # logging is slow to import
+
     code, problem = _exit_code_and_error_json(error)
     if problem is None:
         return code
     if _is_json_mode:
         with contextlib.suppress(BrokenPipeError):
-            print(json.dumps(problem), file=sys.stderr, flush=True)
+            print(add_priority(json.dumps(problem)), file=sys.stderr, flush=True)
     else:
-        say(f"raftfs: {problem['detail']}")
+        say(add_priority(printable(f"raftfs: {problem['detail']}")))
     return code
 
 

@@ -23,6 +23,7 @@ from raftfs.errors import InvalidRequest, NotFound
 from raftfs_cli import selection
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import exit_codes, output
+from raftfs_cli.terminal.journald import StderrHandler
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -459,7 +460,7 @@ def _parse_connection_name(word: str) -> str | None:
 async def _run_action(
     action: _Action, target: _Target, options: _Options, client: AsyncClient, *, has_source: bool
 ) -> None:
-    logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
+    logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s", handlers=[StderrHandler()])
     logging.getLogger("raftfs.copying.replication").setLevel(logging.INFO)
     if target.url is None:
         return await _forget_target_and_print_lags(client, options.retired_target)
