@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install the tests' S3 clients and servers, and HTTP API clients, from npm, PyPI and conda-forge into .venv/clients.
+# Install the tests' S3 clients and servers, API clients and Traefik from npm, PyPI and conda-forge into .venv/clients.
 # If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
 # identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
@@ -84,3 +84,4 @@ javascript api openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5 tus-j
 install openapi-python-client python_program openapi-python-client 0.29.1
 conda seaweedfs seaweedfs
 conda garage garage
+conda traefik traefik

@@ -288,7 +288,7 @@ STAGES = {
         "system/operations/test_haproxy.py",
         "system/operations/test_history_retention.py",
         "system/operations/test_placement.py",
-        "system/operations/test_reverse_proxy.py",
+        "system/operations/test_reverse_proxy.py::test_dashboard_works_under_a_path_prefix",
         "system/operations/test_state_transfer.py",
         "system/recovery/test_acceptance.py::test_applications_continue_after_an_import_from_minio",
         "system/recovery/test_bucket_restore.py::test_buckets_come_back_complete",

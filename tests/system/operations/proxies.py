@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -18,9 +19,9 @@ MANUAL_PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 
 @contextmanager
 def running_proxy(command: list[str], folder: Path, port: int) -> Iterator[None]:
-    program = shutil.which(command[0], path="/usr/sbin:/usr/bin:/usr/local/bin")
+    program = shutil.which(command[0], path=f"{sys.prefix}/clients/traefik/bin:/usr/sbin:/usr/bin:/usr/local/bin")
     if program is None:
-        skip_unsupported(f"raftfs behind {command[0]} (Debian's package is not here)")
+        skip_unsupported(f"raftfs behind {command[0]} (run scripts/packages.sh and scripts/clients.sh)")
     with (folder / "log").open("w+") as log:
         environment = {"HOME": str(folder)}
         process = subprocess.Popen([program, *command[1:]], stdout=log, stderr=log, env=environment)

@@ -39,7 +39,7 @@ def boto3_behind_haproxy(folder: Path, scheme: str, server: str, keys: tuple[str
     tls = f" ssl crt {folder / 'proxy.pem'}" if scheme == "https" else ""
     text = next(each.text for each in code_blocks(MANUAL_PAGE.read_text()) if "mode http" in each.text)
     text = text.replace(":443 ssl crt /etc/ssl/s3.example.org.pem", f"127.0.0.1:{port}{tls}")
-    text = text.replace("127.0.0.1:9000", server.removeprefix("http://"))
+    text = text.replace("127.0.0.1:7410", server.removeprefix("http://"))
     (folder / "haproxy.cfg").write_text(f"{text}\n")
     s3 = boto3.Session(*keys, region_name="us-east-1").client(
         "s3",

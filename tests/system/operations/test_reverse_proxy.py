@@ -1,16 +1,25 @@
-"""Runs the configurations of docs/operations/reverse-proxy.md in real nginx and Caddy, before a frontend or a node."""
+"""Runs the configurations of docs/operations/reverse-proxy.md in real nginx, Caddy and Traefik."""
 
 from __future__ import annotations
 
 import asyncio
+import gzip
+import os
 import re
 import ssl
 from collections.abc import AsyncIterator, Iterator
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 from urllib.parse import urljoin
 
 import aiohttp
+import boto3
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
+from botocore.credentials import Credentials
 from selenium.webdriver.common.keys import Keys
 from yarl import URL
 
@@ -19,6 +28,7 @@ from raftfs.testing.ports import free_ports
 from tests.docs.conftest import code_blocks
 from tests.server.dashboard.browser import chromium
 from tests.server.dashboard.helpers import row
+from tests.support.clusters import wait_until
 from tests.system.operations.proxies import MANUAL_PAGE, running_proxy
 from tests.system.tls.invalid_certificates import valid_certificate
 
@@ -27,39 +37,77 @@ CLIENT_ADDRESS = "127.0.0.2"
 """A local address that is not a trusted proxy."""
 
 
-def documented_config(language: str, folder: Path, port: int, server: str) -> str:
-    """Return a configuration from the manual, with its addresses and file names replaced for the test."""
-    found = next(each.text for each in code_blocks(MANUAL_PAGE.read_text()) if each.language == language)
+def documented_configs(language: str, folder: Path, port: int, server: str, gateway: str) -> list[str]:
+    """Return configurations from the manual, with only their addresses and file names replaced. The frontend's host
+    name becomes 127.0.0.1, and the gateway's localhost."""
     files = valid_certificate(folder / "ca", "proxy")
     changes = {
-        "http://127.0.0.1:7400": server,
         "127.0.0.1:7400": server.removeprefix("http://"),
+        "127.0.0.1:7410": gateway.removeprefix("http://"),
         "listen 443": f"listen 127.0.0.1:{port}",
-        "/etc/ssl/files.example.org.crt": str(files.cert),
-        "/etc/ssl/files.example.org.key": str(files.key),
-        "files.example.org {": f"https://127.0.0.1:{port} {{\nbind 127.0.0.1\ntls {files.cert} {files.key}",
-        "files.example.org": "127.0.0.1",
+        '":443"': f"127.0.0.1:{port}",
+        "/etc/traefik": str(folder),
     }
+    for name, host in {"files.example.org": "127.0.0.1", "s3.example.org": "localhost"}.items():
+        changes[f"/etc/ssl/{name}.crt"] = str(files.cert)
+        changes[f"/etc/ssl/{name}.key"] = str(files.key)
+        changes[f"{name} {{"] = f"https://{host}:{port} {{\nbind 127.0.0.1\ntls {files.cert} {files.key}"
+        changes[name] = host
+    configs = [each.text for each in code_blocks(MANUAL_PAGE.read_text()) if each.language == language]
     for shown, used in changes.items():
-        found = found.replace(shown, used)
-    return found
+        configs = [config.replace(shown, used) for config in configs]
+    return configs
 
 
-def nginx(folder: Path, port: int, server: str) -> list[str]:
+def nginx(folder: Path, configs: list[str]) -> list[str]:
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     temp_paths = "".join(f"{kind}_temp_path {folder / kind};\n" for kind in kinds)
     about = (
         f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp "
         f"{{ access_log off; gzip on;\n{temp_paths}"
     )
-    (folder / "nginx.conf").write_text(f"{about}{documented_config('nginx', folder, port, server)}}}\n")
+    (folder / "nginx.conf").write_text(f"{about}{configs[0]}}}\n")
     return ["nginx", "-e", "stderr", "-p", str(folder), "-c", str(folder / "nginx.conf")]
 
 
-def caddy(folder: Path, port: int, server: str) -> list[str]:
+def caddy(folder: Path, configs: list[str]) -> list[str]:
     about = "{\nadmin off\nauto_https disable_redirects\n}\n"
-    (folder / "Caddyfile").write_text(about + documented_config("text", folder, port, server))
+    (folder / "Caddyfile").write_text(about + configs[0])
     return ["caddy", "run", "--config", str(folder / "Caddyfile"), "--adapter", "caddyfile"]
+
+
+def traefik(folder: Path, configs: list[str]) -> list[str]:
+    static, dynamic = configs
+    (folder / "traefik.yml").write_text("global: {checkNewVersion: false, sendAnonymousUsage: false}\n" + static)
+    (folder / "raftfs.yml").write_text(dynamic)
+    return ["traefik", f"--configFile={folder / 'traefik.yml'}"]
+
+
+PROXIES = {"nginx": (nginx, "nginx"), "caddy": (caddy, "text"), "traefik": (traefik, "yaml")}
+"""The function that returns a proxy's command, and the language of its code blocks."""
+
+
+def send_to_gateway(
+    url: str, ca: Path, method: str, path: str, headers: dict[str, str], body: bytes | None = None
+) -> tuple[int, bytes]:
+    """Send a request through the proxy, with no other header than these and Host."""
+    context = ssl.create_default_context(cafile=ca)
+    with closing(HTTPSConnection("localhost", URL(url).port, context=context, timeout=60)) as connection:
+        connection.putrequest(method, path, skip_accept_encoding=True)
+        for name, value in headers.items():
+            connection.putheader(name, value)
+        connection.endheaders(body)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+def has_loaded_routes(url: str, ca: Path) -> bool:
+    """Traefik listens before it has read its routes and certificates."""
+    try:
+        status, _ = send_to_gateway(url, ca, "GET", "/livez", {})
+    except OSError:
+        return False
+    return status == 200
 
 
 @pytest.fixture(scope="module")
@@ -69,17 +117,19 @@ def url() -> str:
 
 @pytest.fixture(scope="module")
 def cluster(url: str) -> Iterator[LocalCluster]:
-    with LocalCluster(nodes=1, auth=True, public_url=url, trusted_proxies=["127.0.0.1"]) as cluster:
+    with LocalCluster(nodes=1, auth=True, s3=True, public_url=url, trusted_proxies=["127.0.0.1"]) as cluster:
         yield cluster
 
 
-@pytest.fixture(params=["nginx frontend", "nginx n1", "caddy frontend"])
+@pytest.fixture(params=["nginx frontend", "nginx n1", "caddy frontend", "traefik frontend"])
 def proxy(request: pytest.FixtureRequest, cluster: LocalCluster, url: str, tmp_path: Path) -> Iterator[str]:
     """Run a proxy in front of a server, and yield the server's name."""
     program, server = request.param.split()
     port = URL(url).port or 0
-    command = {"nginx": nginx, "caddy": caddy}[program](tmp_path, port, cluster.url_of(server))
-    with running_proxy(command, tmp_path, port):
+    prepare, language = PROXIES[program]
+    configs = documented_configs(language, tmp_path, port, cluster.url_of(server), cluster.url_of("s3"))
+    with running_proxy(prepare(tmp_path, configs), tmp_path, port):
+        wait_until("the routes", lambda: has_loaded_routes(url, tmp_path / "ca" / "ca.crt"))
         yield server
 
 
@@ -147,6 +197,54 @@ async def test_proxy_streams_request_bodies_and_events_without_buffering(page: a
         assert events.connection is not None
         assert events.connection.transport is not None
         events.connection.transport.abort()  # otherwise it waits for the proxy to close the connection
+
+
+class SignerOfAllHeaders(S3SigV4Auth):
+    """Like Net::Amazon::S3, and unlike boto3, it also signs Expect."""
+
+    def headers_to_sign(self, request):
+        headers = super().headers_to_sign(request)
+        if "Expect" in request.headers:
+            headers["expect"] = request.headers["Expect"]
+        return headers
+
+
+@pytest.mark.parametrize("proxy", [f"{program} frontend" for program in PROXIES], indirect=True)
+def test_s3_clients(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> None:
+    keys = cluster.s3_environment["AWS_ACCESS_KEY_ID"], cluster.s3_environment["AWS_SECRET_ACCESS_KEY"]
+    endpoint = f"https://localhost:{URL(url).port}"
+    ca = tmp_path / "ca" / "ca.crt"
+    bucket = os.urandom(8).hex()
+
+    def send_signed(method: str, key: str, headers: dict[str, str], body: bytes | None = None) -> tuple[int, bytes]:
+        request = AWSRequest(method, f"{endpoint}/{bucket}/{key}", headers, body)
+        SignerOfAllHeaders(Credentials(*keys), "s3", "us-east-1").add_auth(request)
+        assert all(name.lower() in request.headers["Authorization"] for name in headers)
+        return send_to_gateway(url, ca, method, f"/{bucket}/{key}", dict(request.headers), body)
+
+    config = Config(retries={"total_max_attempts": 1}, proxies={})
+    session = boto3.Session(*keys, region_name="us-east-1")
+    with closing(session.client("s3", endpoint_url=endpoint, verify=str(ca), config=config)) as s3:
+        s3.create_bucket(Bucket=bucket)
+        odd = {"Bucket": bucket, "Key": "a/50%25 off?#ü;+&='.txt"}
+        content = os.urandom(2 * MIB)
+        metadata = {"with_underscore": "a", "with.dot": "b"}
+        s3.put_object(**odd, Body=content, Metadata=metadata)
+        response = s3.get_object(**odd)
+        assert response["Body"].read() == content
+        assert {name.lower(): value for name, value in response["Metadata"].items()} == metadata
+        presigned = s3.generate_presigned_url("get_object", odd).removeprefix(endpoint)
+        assert send_to_gateway(url, ca, "GET", presigned, {}) == (200, content)
+
+    no_body = {"Content-Length": "0"}
+    assert send_signed("PUT", "key", {"Expect": "100-continue", "Content-Length": "4"}, b"data") == (200, b"")
+    assert send_signed("GET", "key", no_body) == (200, b"data")
+    assert send_signed("HEAD", "key", no_body) == (200, b"")
+    assert send_signed("DELETE", "key", no_body) == (204, b"")
+
+    compressed = gzip.compress(b"text")
+    send_signed("PUT", "gzip", {"Content-Encoding": "gzip", "Content-Length": str(len(compressed))}, compressed)
+    assert send_signed("GET", "gzip", {}) == (200, compressed)
 
 
 @pytest.mark.parametrize("proxy", ["nginx frontend"], indirect=True)
