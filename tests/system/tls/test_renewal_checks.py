@@ -102,6 +102,9 @@ def test_doctor_and_the_check_of_files_name_the_cause(tmp_path):
         assert b"fails client authentication" in doctor.stdout
         with pytest.raises(ConfigError, match="fails client authentication"):
             check_files(config)
+        cluster.kill("n1")
+        cluster.start("n1")
+        wait_until("the error", lambda: "other members may reject" in cluster.log_path("n1").read_text())
 
 
 def test_doctor_checks_frontends_and_gateways(tmp_path):
