@@ -48,7 +48,7 @@ FILES_WITH_OTHER_OPTIONS = (
 
 UNLISTED_OPTIONS = {
     # These messages respond to a user who has typed the earlier spelling.
-    "cli/commands/admin/follow.py": {"--back", "--promote"},
+    "cli/commands/admin/follow/earlier_spelling.py": {"--back", "--promote"},
     "cli/commands/files/listing.py": {"--deleted"},
     # These are options of Helm and mc.
     "cli/kubernetes/jobs.py": {"--no-hooks"},

@@ -1,0 +1,150 @@
+"""The actions whose target is a standby cluster."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Any
+
+import typer
+
+from raftfs import limits
+from raftfs.common.wording import plural
+from raftfs.errors import NotFound
+from raftfs_cli.terminal import exit_codes, output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.copying.replication import FailbackChange, FollowStatus, Lag, Marker
+from raftfs_cli.commands.admin.follow.arguments import Action, Options
+from raftfs_cli.commands.admin.follow.reports import describe_lag, describe_lag_report, show_standby_state
+
+
+@dataclass
+class SourceAndStandby:
+    """A source cluster and its standby. ``has_source`` is True if --from was given, so the source is reachable."""
+
+    source: AsyncClient
+    target: AsyncClient
+    has_source: bool
+
+    async def run(self, action: Action, paths: list[str], how: dict[str, Any], options: Options) -> None:
+        from raftfs.copying import replication as following
+        from raftfs.copying.replication.failback.record import require_merged
+
+        if action == "status":
+            return await self._show_status()
+        if action == "promote":
+            return await self._switch_or_fail_over(how["jobs"])
+        if action == "stop":
+            marker = await following.detach(self.target, self.source if self.has_source else None)
+            lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
+            await self._show_state(marker, *lines)
+            return None
+        if action in ("restore-withheld", "purge-withheld"):
+            return await self._release_withheld(paths, restore=action == "restore-withheld")
+        named = options.merge or []
+        if action == "failback":
+            choice: dict[str, Any] = {"force": options.force, "merge": named, "auto_merge": options.auto_merge}
+            if options.dry_run:
+                return await self._preview_failback(choice)
+            paths = await following.fail_back(self.source, self.target, **choice, rates=how["rates"], jobs=options.jobs)
+        marker = await following.follow(self.source, self.target, paths, **how)
+        status = await (self._show_failback(marker) if action == "failback" else self._show_state(marker))
+        require_merged(status, named)
+        if how["once"] and (status.failures or (status.progress and status.progress.missing_versions)):
+            raise typer.Exit(exit_codes.FAILURE)
+        return None
+
+    async def _preview_failback(self, choice: dict[str, Any]) -> None:
+        from raftfs.copying.replication import preview_failback
+
+        printer = output.JsonListPrinter()
+        counts = {"merged": 0, "not_merged": 0}
+
+        def show(change: FailbackChange) -> None:
+            counts["merged" if change.is_merged else "not_merged"] += 1
+            if output.is_json_mode():
+                printer.add([asdict(change)])
+            else:
+                output.print_lines(f"would {'merge' if change.is_merged else 'NOT merge'} {change}")
+
+        await preview_failback(self.source, self.target, show, **choice)
+        if output.is_json_mode():
+            printer.finish(**counts)
+        else:
+            output.print_lines(f"dry run: would merge {counts['merged']} of {plural(sum(counts.values()), 'change')}")
+
+    async def _show_failback(self, marker: Marker) -> FollowStatus:
+        from raftfs.copying.portable.omissions import Omission
+        from raftfs.copying.replication import read_status
+
+        progress = (await read_status(self.target)).progress
+        unmerged = [] if progress is None else progress.unmerged
+        lines = [f"NOT merged: {Omission(one.what, one.reason, one.count, tuple(one.examples))}" for one in unmerged]
+        return await self._show_state(marker, *lines, unmerged=unmerged)
+
+    async def _show_state(self, marker: Marker, *more: str, **fields: object) -> FollowStatus:
+        """Like ``show_standby_state``, with all else that the standby lacks or withholds. Return its status."""
+        from raftfs.copying.replication import list_left_out, read_status
+        from raftfs.copying.replication.left_out import to_left_out
+
+        status = await read_status(self.target)
+        omissions = list_left_out(status)
+        lines = [*more, *omissions.lines("not replicated: ")]
+        if status.withheld is not None and status.withheld.first_due_ms is not None:
+            lines.append(
+                f"withheld: {plural(status.withheld.versions, 'version')} that the source lacks "
+                f"({output.human_bytes(status.withheld.bytes)}), kept until at least "
+                f"{output.local_time(status.withheld.first_due_ms)}; see `raftfs replicate restore-withheld`"
+            )
+        fields |= {"omissions": to_left_out(omissions), "withheld": status.withheld}
+        show_standby_state(marker, status.failures or [], *lines, **fields)
+        return status
+
+    async def _release_withheld(self, paths: list[str], *, restore: bool) -> None:
+        from raftfs.copying.replication import purge_withheld, restore_withheld
+
+        release = restore_withheld if restore else purge_withheld
+        count = sum([await release(self.target, path) for path in paths])
+        action = "restored" if restore else "erased"
+        output.result({action: count}, f"{action} {plural(count, 'withheld version')}")
+        if restore and not count and not output.is_json_mode():
+            output.say(
+                "only permanent deletions are withheld. To undo ordinary ones, such as those of `mc rm -r`, use "
+                "`raftfs trash restore PATH`, or `raftfs snapshot restore PATH --at TIME` for a whole bucket"
+            )
+
+    async def _show_status(self) -> None:
+        from raftfs.copying.replication import measure_lag, read_status
+
+        status = await read_status(self.target)
+        if (marker := status.marker) is None:
+            raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
+        lag, age_s = _reported_lag_and_age_s(status)
+        if self.has_source and not marker.is_promoted and not marker.is_returning:
+            lag = await measure_lag(self.source, marker, self.target)
+            lag.failed_files = sum(one.files for one in status.failures or ())
+            lines = [f"replication lag: {describe_lag(lag)}"]
+        else:
+            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {describe_lag_report(lag)}"]
+        if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
+            lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
+        await self._show_state(marker, *lines, lag=lag, report_age_s=age_s)
+
+    async def _switch_or_fail_over(self, jobs: int) -> None:
+        from raftfs.copying.replication import promote, read_status, switch_over
+
+        if self.has_source:
+            marker = await switch_over(self.source, self.target, jobs=jobs)
+            line = f"the cluster {marker.source} is now read-only; use `raftfs replicate failback` to make it a standby"
+            await self._show_state(marker, line)
+            return
+        lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
+        when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
+        lines = [] if lag is None else [f"last report, at {when}: {describe_lag_report(lag)}"]
+        await self._show_state(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
+
+
+def _reported_lag_and_age_s(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
+    return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
