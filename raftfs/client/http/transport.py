@@ -16,9 +16,9 @@ import os
 import re
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 import aiohttp
 import msgspec
@@ -41,6 +41,7 @@ from raftfs.client.http.routing.cluster_load import is_timeout
 from raftfs.client.http.routing.endpoints import (
     LEADER_REQUEST,
     DirectRouter,
+    UrlKind,
     can_route_directly,
     check_endpoint_path,
     classify_endpoint_response,
@@ -103,6 +104,18 @@ class Observer(Protocol):
     ) -> T: ...
 
     async def before_attempt(self, request: Request, left_s: float) -> None: ...
+
+
+@dataclass(slots=True)  # never modified, but a frozen one takes several times as long to create
+class _Exchange(Generic[T]):
+    """A request on its way to one server, and the consumer of the response."""
+
+    request: Request
+    headers: Mapping[str, str]  # without credentials, because a session may try several
+    endpoint: str
+    deadline: CallDeadline
+    consume: Consumer[T]
+    direct: bool = False  # to a member: the timeout is shorter, and it may not forward a write to the leader
 
 
 class Transport:
@@ -190,9 +203,13 @@ class Transport:
             try:
                 if member_url is None and endpoint not in self.channel.checked_endpoints:
                     await self._require_root_endpoint(request, endpoint, deadline)
-                result = await self._attempt_as_caller(
-                    request, headers, endpoint, deadline, consume, credentials, direct=member_url is not None
-                )
+                exchange = _Exchange(request, headers, endpoint, deadline, consume, direct=member_url is not None)
+                if isinstance(self.credentials, Credentials):
+                    result = await self._attempt(exchange, credentials)
+                else:  # the keeper of a session may have newer credentials than those with which the call began
+                    attempt = partial(self._attempt, exchange)
+                    fetch = partial(self.fetch_without_session, waiting=request)
+                    result = await self.credentials.attempt_in_session(request, attempt, fetch, deadline)
                 self._record_success(request, member_url, sent_s, has_member_timed_out)
                 return result
             except AttemptFailure as failure:
@@ -220,12 +237,7 @@ class Transport:
             retries.record_failure(last)
             if contact is not None and contact.gives_up_after(last, loop.time(), maybe_applied=retries.maybe_applied):
                 raise retries.final_error(last) from last.__cause__
-            delay_s = retries.next_delay_s()
-            can_replay = request.body is None or request.body.can_replay
-            has_time = delay_s + retries.least_attempt_s(deadline) < deadline.left_s(loop.time())
-            repeatable = can_replay and not retries.is_exhausted and has_time
-            if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
-                retries.give_up(last)
+            delay_s = _delay_before_retry_s(request, retries, last, deadline)
             failover.record_failure(endpoint, failed_urls)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
@@ -260,9 +272,11 @@ class Transport:
 
     async def _require_root_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""
-        probe = partial(
-            self._attempt_over_http, LEADER_REQUEST, {}, deadline=deadline, consume=classify_endpoint_response
-        )
+
+        def probe(url: str) -> Awaitable[UrlKind]:
+            exchange = _Exchange(LEADER_REQUEST, {}, url, deadline, classify_endpoint_response)
+            return self._attempt_over_http(exchange, exchange.headers)
+
         try:
             await check_endpoint_path(endpoint, probe)
         except ConfigError as error:
@@ -283,51 +297,27 @@ class Transport:
                 headers["Content-Length"] = str(request.body.size)
         return headers
 
-    def _attempt_as_caller(
-        self,
-        request: Request,
-        headers: Mapping[str, str],
-        endpoint: str,
-        deadline: CallDeadline,
-        consume: Consumer[T],
-        credentials: Credentials,
-        *,
-        direct: bool,
-    ) -> Awaitable[T]:
-        """Use the ``credentials`` with which the call began, unless the keeper of a session has newer ones."""
-        if isinstance(self.credentials, Credentials):
-            return self._attempt(request, headers, endpoint, deadline, consume, credentials, direct=direct)
-        attempt = partial(self._attempt, request, headers, endpoint, deadline, consume, direct=direct)
-        fetch = partial(self.fetch_without_session, waiting=request)
-        return self.credentials.attempt_in_session(request, attempt, fetch, deadline)
-
-    async def _attempt(
-        self,
-        request: Request,
-        headers: Mapping[str, str],
-        endpoint: str,
-        deadline: CallDeadline,
-        consume: Consumer[T],
-        credentials: Credentials,
-        *,
-        direct: bool,
-    ) -> T:
-        """Send a request once. With ``direct``, use a shorter timeout and forbid forwarding a write to the leader."""
+    async def _attempt(self, exchange: _Exchange[T], credentials: Credentials) -> T:
+        """Send a request once: in a frame if possible, and otherwise over HTTP."""
+        request = exchange.request
+        endpoint = exchange.endpoint
+        deadline = exchange.deadline
+        direct = exchange.direct
         channel = self.channel
-        headers = {**headers, **credentials.headers_for(endpoint)}
+        headers = {**exchange.headers, **credentials.headers_for(endpoint)}
         if self._observer is not None:
             await self._observer.before_attempt(request, deadline.left_s(asyncio.get_running_loop().time()))
         if request.upload is not None:
-            await self._refresh_upload_offset(request, request.upload, endpoint, deadline, credentials, direct=direct)
+            await self._refresh_upload_offset(exchange, request.upload, credentials)
         data = _multiplexable_body(request) if channel.may_multiplex(request, direct=direct) else None
         if data is None or self._is_bulk:
-            return await self._attempt_over_http(request, headers, endpoint, deadline, consume, direct=direct)
+            return await self._attempt_over_http(exchange, headers)
         self.open()
         connection = channel.multiplexed_connection(endpoint)
         pending = None if request.pending is None or request.pending.is_claimed else request.pending
         if connection is None and pending is None:
             try:
-                result = await self._attempt_over_http(request, headers, endpoint, deadline, consume, direct=direct)
+                result = await self._attempt_over_http(exchange, headers)
             except AttemptFailure as failure:
                 if isinstance(failure.error, Unauthorized | Forbidden | NotFound):  # the usual responses to a probe
                     channel.start_multiplexing(endpoint)
@@ -347,12 +337,12 @@ class Transport:
         now_s = asyncio.get_running_loop().time()
         if not request.is_transfer or request.timeout_s is not None:
             sent["Raftfs-Timeout"] = self._timeout_header_value(request, deadline, now_s)
-        idle_s = self._idle_timeout_s(request, deadline, direct=direct)
+        idle_s = self._idle_timeout_s(exchange)
         timeout = ResponseDeadline(min(now_s + idle_s, deadline.end_s), deadline.end_s)
         try:
             with (
-                self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend, direct=direct),
-                self._abandon_if_stalled(request, endpoint, idle_s, deadline.left_s(now_s), timeout.expire),
+                self._extend_timeout_while_alive(exchange, idle_s, timeout.extend),
+                self._abandon_if_stalled(exchange, idle_s, deadline.left_s(now_s), timeout.expire),
             ):
                 if pending is not None:
                     response = await pending.wait(timeout)
@@ -365,25 +355,20 @@ class Transport:
             if pending is None:
                 limiter.release()
         if response is None:
-            return await self._attempt_over_http(request, headers, endpoint, deadline, consume, direct=direct)
+            return await self._attempt_over_http(exchange, headers)
         try:
-            result = await self._handle_response(request, response, endpoint, consume, direct=direct)
+            result = await self._handle_response(exchange, response)
         except RaftfsError as error:
             raise _classify_error_response(error, request, None) from None
         if request.body is not None:
             request.body.on_progress(len(data))
         return result
 
-    async def _attempt_over_http(
-        self,
-        request: Request,
-        headers: Mapping[str, str],
-        endpoint: str,
-        deadline: CallDeadline,
-        consume: Consumer[T],
-        *,
-        direct: bool = False,
-    ) -> T:
+    async def _attempt_over_http(self, exchange: _Exchange[T], headers: Mapping[str, str]) -> T:
+        """``headers``: those of the exchange, with the credentials of this attempt."""
+        request = exchange.request
+        endpoint = exchange.endpoint
+        deadline = exchange.deadline
         start = 0 if request.upload is None else request.upload.offset
         body = request.body
         sender = None
@@ -393,7 +378,7 @@ class Transport:
         long_body = body is not None
         self.open()
         limiter = self._limiter_for(request, long_body=long_body)
-        idle_s = self._idle_timeout_s(request, deadline, direct=direct)
+        idle_s = self._idle_timeout_s(exchange)
         watchdog = IdleWatchdog(idle_s, deadline, limiter)
         if body is not None:
             data = sender = BodySender(body, watchdog, start)
@@ -411,12 +396,10 @@ class Transport:
         try:
             async with watchdog:
                 try:
-                    url = request.url(endpoint, direct=direct)
+                    url = request.url(endpoint, direct=exchange.direct)
                     with (
-                        self._extend_timeout_while_alive(
-                            request, endpoint, idle_s, deadline, watchdog.extend, watchdog, direct=direct
-                        ),
-                        self._abandon_if_stalled(request, endpoint, idle_s, left_s, watchdog.expire, watchdog),
+                        self._extend_timeout_while_alive(exchange, idle_s, watchdog.extend, watchdog),
+                        self._abandon_if_stalled(exchange, idle_s, left_s, watchdog.expire, watchdog),
                     ):
                         response = await self.channel.send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
@@ -427,7 +410,7 @@ class Transport:
                 else:
                     response.connection.add_callback(limiter.release)
                 try:
-                    result = await self._handle_response(request, response, endpoint, consume, direct=direct)
+                    result = await self._handle_response(exchange, response)
                 except BaseException:
                     response.close()
                     raise
@@ -534,17 +517,16 @@ class Transport:
             return self.options.attempt_s
         return min(self.options.attempt_s, deadline.length_s * _ATTEMPT_FRACTION)
 
-    def _idle_timeout_s(self, request: Request, deadline: CallDeadline, *, direct: bool) -> float:
-        limit_s = self._attempt_limit_s(deadline)
-        if not direct:
+    def _idle_timeout_s(self, exchange: _Exchange[T]) -> float:
+        limit_s = self._attempt_limit_s(exchange.deadline)
+        if not exchange.direct:
             return limit_s
-        max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
+        max_s = limits.CLIENT_SHORTCUT_S_MAX if exchange.request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
         return min(limit_s, self.channel.load.adjusted_timeout_s(max_s))
 
     def _abandon_if_stalled(
         self,
-        request: Request,
-        endpoint: str,
+        exchange: _Exchange[T],
         idle_s: float,
         left_s: float,
         abandon: Callable[[], None],
@@ -552,29 +534,28 @@ class Transport:
     ) -> contextlib.AbstractContextManager[None]:
         """Return a ``StallWatch`` if the attempt's timeout would leave too little time for another server."""
         servers = self.channel.failover.members.urls
-        if idle_s < left_s / 2 or servers == (endpoint,):
+        if idle_s < left_s / 2 or servers == (exchange.endpoint,):
             return _NO_WATCH
-        if request.body is not None and not request.body.can_replay:
+        if exchange.request.body is not None and not exchange.request.body.can_replay:
             return _NO_WATCH
 
         def moved_s() -> float:
             return 0.0 if watchdog is None else watchdog.last_progress_s
 
-        return StallWatch(self.channel.liveness, endpoint, servers, left_s, abandon, moved_s)
+        return StallWatch(self.channel.liveness, exchange.endpoint, servers, left_s, abandon, moved_s)
 
     def _extend_timeout_while_alive(
         self,
-        request: Request,
-        endpoint: str,
+        exchange: _Exchange[T],
         idle_s: float,
-        deadline: CallDeadline,
         extend: Callable[[float], None],
         watchdog: IdleWatchdog | None = None,
-        *,
-        direct: bool,
     ) -> contextlib.AbstractContextManager[None]:
         """Return a context manager that extends an attempt's timeout beyond ``idle_s``: for a read while its server is
         alive, and for a write while its server replicates chunks. A HEAD is never slow, so it gets no extension."""
+        request = exchange.request
+        endpoint = exchange.endpoint
+        deadline = exchange.deadline
         if request.may_write_chunks:
             return LivenessWatch(
                 self.channel.liveness,
@@ -592,7 +573,7 @@ class Transport:
         reads_file = request.route is ROUTES["files"]
         on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
         end_s = deadline.end_s
-        if direct and needed is ProbeResult.READY and self.channel.router.is_follower(endpoint):
+        if exchange.direct and needed is ProbeResult.READY and self.channel.router.is_follower(endpoint):
             # A follower passes its probes even while it lacks the entries that a linearizable read waits for.
             patience_s = self.channel.load.adjusted_timeout_s(limits.CLIENT_SHORTCUT_IDLE_S)
             end_s = min(end_s, asyncio.get_running_loop().time() + patience_s)
@@ -605,27 +586,18 @@ class Transport:
             deadline.extend_for_replication(now_s)
 
     @staticmethod
-    async def _handle_response(
-        request: Request, response: NodeResponse, endpoint: str, consume: Consumer[T], *, direct: bool
-    ) -> T:
+    async def _handle_response(exchange: _Exchange[T], response: NodeResponse) -> T:
         """Return the result of ``consume`` for a response. Raises RaftfsError if its status is unexpected."""
-        first_contact.record_response(endpoint)
+        first_contact.record_response(exchange.endpoint)
         record_stamps(response.headers)
-        if direct and response.status == _NOT_LEADER_STATUS:
-            raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
-        if not request.expects_status(response.status):
-            raise with_miss(await _read_error_response(response, endpoint), parse_miss(response.headers))
-        return await consume(response)
+        if exchange.direct and response.status == _NOT_LEADER_STATUS:
+            raise Unavailable(f"{exchange.endpoint} is no longer the leader", outcome="not_applied")
+        if not exchange.request.expects_status(response.status):
+            raise with_miss(await _read_error_response(response, exchange.endpoint), parse_miss(response.headers))
+        return await exchange.consume(response)
 
     async def _refresh_upload_offset(
-        self,
-        request: Request,
-        upload: ResumableUpload,
-        endpoint: str,
-        deadline: CallDeadline,
-        credentials: Credentials,
-        *,
-        direct: bool,
+        self, exchange: _Exchange[T], upload: ResumableUpload, credentials: Credentials
     ) -> None:
         """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""
         if not upload.is_started:
@@ -636,16 +608,18 @@ class Transport:
             return parse_upload_offset(response.headers)
 
         head = Request("HEAD", upload.target)
-        headers = self._build_headers(head)
+        lookup = _Exchange(
+            head, self._build_headers(head), exchange.endpoint, exchange.deadline, consume, exchange.direct
+        )
         try:
-            offset = await self._attempt(head, headers, endpoint, deadline, consume, credentials, direct=direct)
+            offset = await self._attempt(lookup, credentials)
         except AttemptFailure as failure:
             if failure.attempt.retryable:
                 raise
             offset = 0  # no such upload, or an error that the PUT will report with its outcome
         upload.set_offset(offset)
-        if request.body is not None:
-            request.body.on_progress(offset)
+        if exchange.request.body is not None:
+            exchange.request.body.on_progress(offset)
 
     def _timeout_header_value(self, request: Request, deadline: CallDeadline, now_s: float) -> str:
         """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
@@ -653,6 +627,17 @@ class Transport:
         max_s = self._attempt_limit_s(deadline) if request.mutation else limits.REQUEST_DEADLINE_S_MAX
         left_s = min(deadline.left_s(now_s), max_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
+
+
+def _delay_before_retry_s(request: Request, retries: RetryState, last: AttemptFailure, deadline: CallDeadline) -> float:
+    """Return how long to wait before the next attempt. Raises the call's final error if there must be none."""
+    delay_s = retries.next_delay_s()
+    can_replay = request.body is None or request.body.can_replay
+    has_time = delay_s + retries.least_attempt_s(deadline) < deadline.left_s(asyncio.get_running_loop().time())
+    repeatable = can_replay and not retries.is_exhausted and has_time
+    if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
+        retries.give_up(last)
+    return delay_s
 
 
 def _framed_write(request: Request, connection: MultiplexedConnection | None) -> FramedWrite | None:
