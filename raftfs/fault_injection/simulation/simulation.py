@@ -311,22 +311,7 @@ class Simulation:
 
         for name in self._names:
             self._nodes[name] = create_node(name, members, self._new_rng())
-        paths = [f"/file{number}" for number in range(rng.choice((1, 2, 3)))]
-        self._clients = [
-            SimClient(
-                f"c{number + 1}",
-                loop,
-                self._nodes,
-                self._oracle,
-                self._client_net,
-                self._new_rng(),
-                self._trace,
-                paths,
-                idempotency_keys=self._plant.idempotency_keys,
-            )
-            for number in range(0 if self._plant.retains else rng.choice((3, 4, 5)))
-        ]
-        self._clients += self._create_workload_clients(paths)
+        self._create_clients(rng)
         plant = self._plant
         self._fault_scheduler = FaultScheduler(
             loop, self._nodes, self._network, self._client_net, self._new_rng(), self._trace, plant.harm, plant.slow
@@ -334,13 +319,7 @@ class Simulation:
         self._single_faults = SingleFaultScenarios(
             loop, self._nodes, self._network, self._new_rng(), _RAFT_TIMES, self._trace
         )
-        self._fault_phase_s = rng.uniform(*_FAULT_PHASE_S)
-        if self._plant.script is not None or self._plant.shortage:
-            self._fault_phase_s = 0.0
-        elif self._plant.retains:
-            self._fault_phase_s = _RETENTION_FAULT_PHASE_S
-        elif self._reconfigures or self._has_large_files or self._plant.rollbacks:
-            self._fault_phase_s *= _LONG_RUN_FACTOR
+        self._fault_phase_s = self._choose_fault_phase_s(rng)
         if self._reconfigures:
             own = self._membership_rng
             self._membership = MembershipOperator(
@@ -353,6 +332,34 @@ class Simulation:
                 self._plant.changes,
                 allow_direct=not self._has_large_files,
             )
+
+    def _create_clients(self, rng: random.Random) -> None:
+        paths = [f"/file{number}" for number in range(rng.choice((1, 2, 3)))]
+        self._clients = [
+            SimClient(
+                f"c{number + 1}",
+                self._loop,
+                self._nodes,
+                self._oracle,
+                self._client_net,
+                self._new_rng(),
+                self._trace,
+                paths,
+                idempotency_keys=self._plant.idempotency_keys,
+            )
+            for number in range(0 if self._plant.retains else rng.choice((3, 4, 5)))
+        ]
+        self._clients += self._create_workload_clients(paths)
+
+    def _choose_fault_phase_s(self, rng: random.Random) -> float:
+        length_s = rng.uniform(*_FAULT_PHASE_S)
+        if self._plant.script is not None or self._plant.shortage:
+            return 0.0
+        if self._plant.retains:
+            return _RETENTION_FAULT_PHASE_S
+        if self._reconfigures or self._has_large_files or self._plant.rollbacks:
+            return length_s * _LONG_RUN_FACTOR
+        return length_s
 
     def _create_node_config(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeConfig:
         settings = NodeConfig(
