@@ -111,8 +111,10 @@ def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
 
 
 def functions_fit_a_screen(source: SourceFile) -> Iterator[str]:
+    """A signature counts as one line, because the formatter may give each parameter its own."""
     for node in source.nodes(ast.FunctionDef, ast.AsyncFunctionDef):
-        lines = (node.end_lineno or node.lineno) - node.lineno + 1
+        signature_end = node.returns.end_lineno if node.returns else node.body[0].lineno - 1
+        lines = node.end_lineno - signature_end + 1
         if lines > FUNCTION_LINES_MAX:
             yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
 
@@ -543,6 +545,7 @@ VALID_EXAMPLES = [
         "import os\ndef t(monkeypatch):\n    monkeypatch.setattr(os, 'fsync', None)\n",
     ),
     (functions_fit_a_screen, "raftfs/x.py", _function_of_length(FUNCTION_LINES_MAX)),
+    (functions_fit_a_screen, "raftfs/x.py", "def f(\n    a,\n) -> None:\n" + "    pass\n" * (FUNCTION_LINES_MAX - 1)),
     (packages_have_a_docstring, "raftfs/server/chunks/__init__.py", f'"""{"story " * 40}"""\n'),
     (packages_have_a_docstring, "tests/server/chunks/__init__.py", ""),
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX: Final = 3.0\nUPLOADS_AT_ONCE_MAX: Final = 8\n"),
