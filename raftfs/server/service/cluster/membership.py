@@ -18,7 +18,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
@@ -43,6 +43,15 @@ T = TypeVar("T")
 
 class _ConcurrentMembershipChange(Exception):
     """Another membership change took effect first."""
+
+
+class _Removal(NamedTuple):
+    """A member that is about to leave, and the cluster without it."""
+
+    name: str
+    table: Placement
+    remaining: Configuration
+    drained: bool  # the member is removed, not replaced
 
 
 def initial_configuration(members: Iterable[MemberConfig]) -> Configuration:
@@ -304,9 +313,8 @@ class MembershipManager:
             index = 1 if drained and table.slots else commit
             reason = _describe_missing_quorum(remaining, statuses)
             if not (reason or force):
-                reason = await self._find_data_objection(
-                    name, table, remaining, statuses, index, last_s, drained=drained
-                )
+                removal = _Removal(name, table, remaining, drained)
+                reason = await self._find_data_objection(removal, statuses, index, last_s)
             if not reason:
                 return present
             self._proposer.require_leader()
@@ -316,17 +324,11 @@ class MembershipManager:
             await asyncio.sleep(min(limits.MEMBERS_POLL_S, last_s - _now_s()))
 
     async def _find_data_objection(
-        self,
-        name: str,
-        table: Placement,
-        remaining: Configuration,
-        statuses: Mapping[str, NodeStatus | None],
-        index: int,
-        last_s: float,
-        *,
-        drained: bool,
+        self, removal: _Removal, statuses: Mapping[str, NodeStatus | None], index: int, last_s: float
     ) -> str:
         """Return why the other members still need this member's data, or "". Wait until ``last_s`` at most."""
+        name = removal.name
+        remaining = removal.remaining
         condition = self._condition_of(name, statuses)
         sources = _select_responding(remaining, statuses)
         scrub = None
@@ -338,10 +340,10 @@ class MembershipManager:
             if reason := _describe_missing_quorum(remaining, statuses) or await scrub.reason_to_keep(name, sources):
                 return reason
             sources = scrub.verified(sources)
-        shortfall = _describe_incomplete_members(name, table, remaining, statuses, index, drained=drained)
+        shortfall = _describe_incomplete_members(removal, statuses, index)
         if condition == "lost" and not shortfall:
             return ""
-        departure = _plan_departure(name, condition, table, remaining, sources, not shortfall, drained=drained)
+        departure = _plan_departure(removal, condition, sources, not shortfall)
         objection = await self._last_copies.reason_to_keep(departure, _remaining_s(last_s))
         if scrub is not None:
             scrub.keep_alive()
@@ -427,23 +429,17 @@ def _select_responding(members: Configuration, statuses: Mapping[str, NodeStatus
 
 
 def _plan_departure(
-    name: str,
-    condition: Condition,
-    table: Placement,
-    remaining: Configuration,
-    sources: Mapping[str, NodeStatus],
-    others_are_complete: bool,
-    *,
-    drained: bool,
+    removal: _Removal, condition: Condition, sources: Mapping[str, NodeStatus], others_are_complete: bool
 ) -> Departure:
+    table = removal.table
     counted = frozenset(sources).difference(table.draining)
     required = 1  # if the others are complete, only a chunk that has vanished unnoticed can need this member
     if not others_are_complete:
-        required = _required_replicas(table, remaining, drained=drained)
+        required = _required_replicas(removal)
         if not table.slots:
-            counted &= remaining.voters
+            counted &= removal.remaining.voters
     full = frozenset(one for one, status in sources.items() if status.full or status.storage_fault)
-    return Departure(name, condition, table, frozenset(sources), counted, full, required, others_are_complete)
+    return Departure(removal.name, condition, table, frozenset(sources), counted, full, required, others_are_complete)
 
 
 def _now_s() -> float:
@@ -491,39 +487,34 @@ def _describe_missing_quorum(remaining: Configuration, statuses: Mapping[str, No
     )
 
 
-def _required_replicas(table: Placement, remaining: Configuration, *, drained: bool) -> int:
+def _required_replicas(removal: _Removal) -> int:
     """Return how many replicas of a chunk the remaining members need before one is removed (``drained``) or replaced.
 
     The replicas of a dead member are unreadable already, so its replacement needs only enough of them to outlast the
     failures that the remaining members tolerate.
     """
+    table = removal.table
     if table.slots:
-        return table.replicas if drained else min(table.write_quorum, table.replicas - 1)
-    voters = len(remaining.voters)
-    return voters // 2 + 1 if drained else (voters - 1) // 2 + 1
+        return table.replicas if removal.drained else min(table.write_quorum, table.replicas - 1)
+    voters = len(removal.remaining.voters)
+    return voters // 2 + 1 if removal.drained else (voters - 1) // 2 + 1
 
 
-def _describe_incomplete_members(
-    name: str,
-    table: Placement,
-    remaining: Configuration,
-    statuses: Mapping[str, NodeStatus | None],
-    index: int,
-    *,
-    drained: bool,
-) -> str:
+def _describe_incomplete_members(removal: _Removal, statuses: Mapping[str, NodeStatus | None], index: int) -> str:
     """Explain which of the remaining members lack chunks that were referenced at the log index ``index``. Return "" if
     the complete ones hold the required replicas in every slot: a dead member may have been a substitute in any."""
+    table = removal.table
+    remaining = removal.remaining
     owners = remaining.ids & set[str]().union(*table.slots) if table.slots else remaining.voters
     complete = {one for one in owners if has_assigned_chunks(statuses.get(one), table, index)}
-    required = _required_replicas(table, remaining, drained=drained)
+    required = _required_replicas(removal)
     if all(count >= required for count in count_replicas_per_slot(table, complete) or [len(complete)]):
         return ""
     lagging = [_describe_incomplete_member(one, statuses.get(one)) for one in sorted(owners - complete)]
     text = "; ".join([*lagging, f"fully replicated: {_format_member_names(complete)}"])
     absent = sorted({one for slot in table.slots for one in slot if statuses.get(one) is None})
-    if set(absent) - {name}:
-        flags = " ".join(f"--without {one}" for one in absent if one == name or one in remaining.ids)
+    if set(absent) - {removal.name}:
+        flags = " ".join(f"--without {one}" for one in absent if one == removal.name or one in remaining.ids)
         text += f". Reassign the slots of members that are permanently lost: raftfs cluster place {flags}".rstrip()
     return text
 
