@@ -185,7 +185,7 @@ class Sync(Namespace[C]):
         call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
         """
         from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization.two_way import sync_two_way
+        from raftfs.client.synchronization.two_way import TwoWayOptions, sync_two_way
 
         local = remote_spellings.require_local_destination(local)
         internal_patterns = [
@@ -193,19 +193,16 @@ class Sync(Namespace[C]):
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
         excluded = ExcludeRules(exclude).with_priority_patterns(internal_patterns)
-        return await sync_two_way(
-            self._client,
-            local,
-            paths.normalize(remote),
-            excluded,
+        options = TwoWayOptions(
+            excluded=excluded,
             dry_run=dry_run,
             progress=progress,
             concurrency=concurrency,
-            on_error=on_error,
             max_delete=max_delete,
             resync=resync,
             trash_days=trash_days,
         )
+        return await sync_two_way(self._client, local, paths.normalize(remote), options, on_error)
 
 
 class Snapshots(SnapshotCatalog[C]):

@@ -11,6 +11,6 @@ the record describes a local file that a power cut could still take.
 
 from raftfs.client.local.temporary_files import STAGED
 from raftfs.client.synchronization.two_way.plan import SyncAction, decide
-from raftfs.client.synchronization.two_way.run import sync_two_way
+from raftfs.client.synchronization.two_way.run import TwoWayOptions, sync_two_way
 
-__all__ = ["STAGED", "SyncAction", "decide", "sync_two_way"]
+__all__ = ["STAGED", "SyncAction", "TwoWayOptions", "decide", "sync_two_way"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from raftfs.client.api import transfer
 from raftfs.client.api.omissions import deferring_local_errors
@@ -29,28 +30,28 @@ from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.client.threads import run_in_thread, to_thread
 from raftfs.common.disk.user_state import locked_state_file
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
-from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
+
+
+class TwoWayOptions(NamedTuple):
+    """The options of ``sync.both``, which describes them."""
+
+    excluded: ExcludeRules
+    dry_run: bool
+    progress: bool | ProgressCallback | None
+    concurrency: int
+    max_delete: float | None
+    resync: bool
+    trash_days: float
 
 
 async def sync_two_way(
-    client: FileTransferMixin,
-    local: Path,
-    top: str,
-    excluded: ExcludeRules,
-    *,
-    dry_run: bool,
-    progress: bool | ProgressCallback | None,
-    concurrency: int,
-    on_error: transfer.OnError | None,
-    max_delete: float | None = None,
-    resync: bool = False,
-    trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
+    client: FileTransferMixin, local: Path, top: str, options: TwoWayOptions, on_error: transfer.OnError | None
 ) -> BothSummary:
     if sys.platform == "win32":
         raise ConfigError("`raftfs sync --both` needs Linux or macOS; on Windows, sync each direction with --update")
-    deletion_limit.validate_max_delete(max_delete)
-    if not trash_days >= 0:
-        raise InvalidRequest(f"trash_days must be 0 or more, not {trash_days!r}", outcome="not_applied")
+    deletion_limit.validate_max_delete(options.max_delete)
+    if not options.trash_days >= 0:
+        raise InvalidRequest(f"trash_days must be 0 or more, not {options.trash_days!r}", outcome="not_applied")
     await to_thread(stored_links.reject_created_links, local)
     real_path = str(await to_thread(local.resolve))
     cluster_id = await fetch_cluster_id(client)
@@ -59,25 +60,15 @@ async def sync_two_way(
         deferring_local_errors(on_error) as report_error,
         client._new_holds() as holds,
     ):
-        validator = SyncRecordValidator(client, local, top, concurrency, holds)
+        validator = SyncRecordValidator(client, local, top, options.concurrency, holds)
         try:
-            plan = await _make_plan(
-                validator,
-                SyncRecord.load(state),
-                local,
-                top,
-                excluded,
-                concurrency,
-                report_error,
-                max_delete,
-                resync=resync,
-            )
+            plan = await _make_plan(validator, SyncRecord.load(state), local, top, options, report_error)
             has_diverged = plan.record.is_merging
-            run = _TwoWayRun(RunContext(client, top, plan, state, concurrency), validator, trash_days)
+            run = _TwoWayRun(RunContext(client, top, plan, state, options.concurrency), validator, options.trash_days)
             await run.find_moves()
-            if dry_run:
+            if options.dry_run:
                 return outcome.summarize_dry_run(plan)
-            with progress_reporter(progress, top) as report:
+            with progress_reporter(options.progress, top) as report:
                 await run.apply(report)
         except Diverged:
             raise Diverged(
@@ -93,33 +84,29 @@ async def _make_plan(
     record: SyncRecord,
     local: Path,
     top: str,
-    excluded: ExcludeRules,
-    concurrency: int,
+    options: TwoWayOptions,
     on_error: transfer.OnError,
-    max_delete: float | None,
-    *,
-    resync: bool,
 ) -> TwoWaySyncPlan:
     """Compare both sides. Raises InvalidRequest if a guard rejects the result."""
     before = dict(record.files)  # needed for the unmounted-disk check even after a rollback
-    if resync or record.is_merging:  # an interrupted merge starts over, so that it still deletes nothing
+    if options.resync or record.is_merging:  # an interrupted merge starts over, so that it still deletes nothing
         record.reset(has_diverged=record.is_merging)
     stored = await validator.list_and_validate(record)
     partly_excluded: set[str] = set()
-    for name in excluded.find_excluded(is_directory_by_path(stored)):
+    for name in options.excluded.find_excluded(is_directory_by_path(stored)):
         del stored[name]
         partly_excluded.update(names.ancestor_paths(name))
     links = {entry.path for entry in stored.values() if stored_links.is_stored_link(entry)}
     tree = LocalSyncTree(local)
-    await tree.scan(top, excluded, before, links, concurrency, on_error)
-    is_guarded = not resync and max_delete != deletion_limit.NO_LIMIT_PERCENT
+    await tree.scan(top, options.excluded, before, links, options.concurrency, on_error)
+    is_guarded = not options.resync and options.max_delete != deletion_limit.NO_LIMIT_PERCENT
     if is_guarded:
         await to_thread(guards.check_disks_are_mounted, tree, stored, before, record.volumes)
     plan = TwoWaySyncPlan(tree, stored, record)
     plan.partly_excluded_dirs = partly_excluded
-    await plan.compute(concurrency)
+    await plan.compute(options.concurrency)
     if is_guarded:
-        await to_thread(guards.check_deletion_limit, plan, top, max_delete)
+        await to_thread(guards.check_deletion_limit, plan, top, options.max_delete)
     return plan
 
 
