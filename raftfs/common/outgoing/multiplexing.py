@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
 import aiohttp
 import msgspec
-from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits
@@ -126,34 +125,6 @@ class MultiplexedPool:
         """Return the connection to a node, if it is established and uses this TLS context."""
         pooled = self._connections.get(node)
         return pooled if pooled is not None and pooled.tls is tls and not pooled.connection.closed else None
-
-    async def send(
-        self,
-        node: str,
-        tls: TlsSetting,
-        method: str,
-        target: str,
-        headers: CIMultiDict[str],
-        body: bytes,
-        send_http: Callable[[], Awaitable[NodeResponse]],
-        on_reached: Callable[[], None] | None = None,
-        pending: asyncio.Future[FramedResponse] | None = None,
-    ) -> NodeResponse:
-        """Send a request and return its response, falling back to ``send_http`` if it cannot be multiplexed.
-        ``on_reached`` is called before the first byte is sent on a multiplexed connection. ``pending`` is the future of
-        the response, if the request has already been sent on one. Raises aiohttp.ClientConnectionError."""
-        multiplexed, buffered = self.get(node, tls), None
-        if pending is not None:
-            buffered = BufferedResponse.from_frame(node, method, target, await pending)
-        elif multiplexed is not None:
-            buffered = await multiplexed.request(method, target, headers, body, on_reached)
-        if buffered is not None:
-            return buffered
-        sent_s = asyncio.get_running_loop().time()
-        response = await send_http()
-        self.record_http_transfer(node, response, sent_s)
-        self.connect_in_background(node, tls)
-        return response
 
     def record_http_transfer(self, node: str, response: NodeResponse, sent_s: float) -> None:
         """Let a request that was sent over HTTP at ``sent_s`` (event loop time) count towards the node's frame windows.

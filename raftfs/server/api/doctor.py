@@ -30,7 +30,7 @@ from raftfs.server.api.files.history_policies import read_history_policy_page
 from raftfs.server.api.files.lifecycle import read_lifecycle_page
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.frontend import Forwarder
-from raftfs.server.frontend.upstream import forward_headers, read_small_body
+from raftfs.server.frontend.upstream import RequestHead, forward_headers, read_small_body
 from raftfs.server.service import ReadOptions
 from raftfs.server.service.authorization import has_role, require_role
 from raftfs.server.service.service import Service
@@ -89,7 +89,8 @@ class _NodeQueries:
         headers = forward_headers(self._request, timeout_s=limits.DOCTOR_ASK_S_MAX, requires_auth=False)
         try:
             async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
-                response = await self._forwarder.upstream.send(url.rstrip("/"), "GET", target, headers, None)
+                head = RequestHead(url.rstrip("/"), "GET", target, headers)
+                response = await self._forwarder.upstream.send(head, None)
                 async with response:
                     body = await read_small_body(response)
         except ATTEMPT_ERRORS as error:

@@ -20,7 +20,7 @@ from raftfs.common.protocol.routes import ROUTES, Delivery
 from raftfs.common.redaction import redact
 from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
-from raftfs.server.frontend.upstream import Upstream, buffer_response, end_to_end_headers, forward_headers
+from raftfs.server.frontend.upstream import RequestHead, Upstream, buffer_response, end_to_end_headers, forward_headers
 from raftfs.server.frontend.write_forwarding import ForwardedWrite, LocalWriter, PendingFastPathAttempt
 
 
@@ -121,11 +121,10 @@ class Forwarder:
         async with asyncio.timeout(min(silence_s, left_s)) as timeout:
             extend = partial(extend_timeout, timeout, request.deadline)
             with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
+                head = RequestHead(node, request.method, request.target, headers)
                 if _is_framed(request):
-                    return await upstream.send_prefer_multiplexed(
-                        node, request.method, request.target, headers, pending=future
-                    )
-                return await upstream.send(node, request.method, request.target, headers, None)
+                    return await upstream.send_prefer_multiplexed(head, pending=future)
+                return await upstream.send(head, None)
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
         """Stream a node's response to the client; a small response is buffered instead."""

@@ -23,7 +23,7 @@ from raftfs.common.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.common.protocol.upload_names import Owner
 from raftfs.common.workers import Gauge
 from raftfs.server.frontend.error_details import error_detail
-from raftfs.server.frontend.upstream import Upstream, forward_headers
+from raftfs.server.frontend.upstream import RequestHead, Upstream, forward_headers
 
 PART_MEMORY: Final = MemoryBudget(limits.PARTS_BYTES_MAX, gauge=Gauge.FORWARDED_PART_BYTES)
 _IDLE_MARGIN_S: Final = 5
@@ -110,7 +110,8 @@ class ResumablePut(NamedUpload):
                 headers.popall(name, None)
         # With Expect, a node that is not the leader rejects the request before the body is sent.
         target += f"{'&' if '?' in target else '?'}{urlencode(query)}"
-        return await self._upstream.send(leader, "PUT", target, headers, self._iter_part(end), expect=True)
+        head = RequestHead(leader, "PUT", target, headers)
+        return await self._upstream.send(head, self._iter_part(end), expect=True)
 
     async def _iter_part(self, end: int) -> AsyncIterator[bytes]:
         """Yield the bytes from ``offset`` to ``end``. Raises IncompleteBody if the client's body is cut off."""
@@ -147,7 +148,8 @@ class ResumablePut(NamedUpload):
     async def _send_upload_request(self, leader: str, method: str) -> aiohttp.ClientResponse:
         # Use the client's headers, which authenticate it.
         headers = forward_headers(self._request, timeout_s=self._request.timeout_s, requires_auth=self._requires_auth)
-        return await self._upstream.send(leader, method, self.target, headers, None)
+        head = RequestHead(leader, method, self.target, headers)
+        return await self._upstream.send(head, None)
 
 
 def _staged_upload_name(request: Request) -> str | None:

@@ -7,7 +7,7 @@ import logging
 import ssl
 from collections.abc import AsyncIterable, Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from dataclasses import dataclass
 from types import SimpleNamespace
 
 import aiohttp
@@ -19,6 +19,7 @@ from raftfs.common.http import Request, Response, header_names
 from raftfs.common.http.interned_headers import MutableHeaders
 from raftfs.common.http.request import ClientInfo
 from raftfs.common.net.tls import Contexts, explain, verifying_context
+from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.common.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.common.outgoing.sessions import NodeConnector, NodeResponse, new_session, read_body
@@ -39,6 +40,16 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {
     "x-forwarded-for",
     "x-forwarded-host",
 }
+
+
+@dataclass(slots=True, repr=False)  # the headers may contain a token
+class RequestHead:
+    """A request without its body, and the URL of the node that receives it."""
+
+    node: str
+    method: str
+    target: str
+    headers: CIMultiDict[str]
 
 
 class Upstream:
@@ -89,27 +100,31 @@ class Upstream:
 
     async def send_prefer_multiplexed(
         self,
-        node: str,
-        method: str,
-        target: str,
-        headers: CIMultiDict[str],
+        head: RequestHead,
         body: bytes = b"",
         on_connected: Callable[[], None] | None = None,
         pending: asyncio.Future[FramedResponse] | None = None,
     ) -> NodeResponse:
         """Like ``send``, but use the multiplexed connection if possible. ``pending`` is the future response if the
         fast path has already sent the request."""
-        by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
-        return await self._pool.send(
-            node, self._tls_context(node), method, target, headers, body, by_http, on_connected, pending
-        )
+        node = head.node
+        tls = self._tls_context(node)
+        buffered = None
+        if pending is not None:
+            buffered = BufferedResponse.from_frame(node, head.method, head.target, await pending)
+        elif (multiplexed := self._pool.get(node, tls)) is not None:
+            buffered = await multiplexed.request(head.method, head.target, head.headers, body, on_connected)
+        if buffered is not None:
+            return buffered
+        sent_s = asyncio.get_running_loop().time()
+        response = await self.send(head, body, on_connected=on_connected)
+        self._pool.record_http_transfer(node, response, sent_s)
+        self._pool.connect_in_background(node, tls)
+        return response
 
     async def send(
         self,
-        node: str,
-        method: str,
-        target: str,
-        headers: CIMultiDict[str],
+        head: RequestHead,
         body: bytes | AsyncIterable[bytes] | None,
         *,
         expect: bool = False,
@@ -117,15 +132,15 @@ class Upstream:
     ) -> aiohttp.ClientResponse:
         """Send a request and return as soon as the response headers arrive. ``on_connected`` is called before the first
         byte is sent. Raises ATTEMPT_ERRORS."""
-        with self._log_tls_errors(node):
+        with self._log_tls_errors(head.node):
             return await self._ensure_session().request(
-                method,
-                URL(node + target, encoded=True),
-                headers=headers,
+                head.method,
+                URL(head.node + head.target, encoded=True),
+                headers=head.headers,
                 data=body,
                 expect100=expect,
                 allow_redirects=False,
-                ssl=self._tls_context(node),
+                ssl=self._tls_context(head.node),
                 trace_request_ctx=on_connected,
             )
 
@@ -145,12 +160,14 @@ class Upstream:
 
     async def _send_liveness_probe(self, node: str) -> NodeResponse:
         """Send a liveness probe, over the multiplexed connection if there is one, so that the probe tests it too."""
-        return await self.send_prefer_multiplexed(node, "GET", PROBE_TARGET, CIMultiDict())
+        head = RequestHead(node, "GET", PROBE_TARGET, CIMultiDict())
+        return await self.send_prefer_multiplexed(head)
 
     async def get_small_body(self, node: str, target: str, *, timeout_s: float) -> bytes:
         """GET a small body. Raises ATTEMPT_ERRORS, including for any status other than 200."""
         async with asyncio.timeout(timeout_s):
-            response = await self.send(node, "GET", target, CIMultiDict(), None)
+            head = RequestHead(node, "GET", target, CIMultiDict())
+            response = await self.send(head, None)
             try:
                 if response.status != 200:
                     raise aiohttp.ClientConnectionError(f"{node} responded with status {response.status}")

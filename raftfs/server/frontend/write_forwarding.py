@@ -32,7 +32,7 @@ from raftfs.common.protocol.routes import ROUTES
 from raftfs.server.frontend.error_details import error_detail, retry_after_s
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.resumable_put import ResumablePut
-from raftfs.server.frontend.upstream import Upstream, buffer_response, forward_headers
+from raftfs.server.frontend.upstream import RequestHead, Upstream, buffer_response, forward_headers
 
 _BACKOFF_FACTOR: Final = 1.25  # small, so that a new leader is found quickly
 _PROBE_SILENCE_S: Final = 2.0  # probe timeout while a large write is stalled; four probes are sent per period
@@ -367,22 +367,16 @@ class ForwardedWrite:
         if self._data is not None:
             pending, self._pending = self._pending, None
             self._was_connected = pending is not None
+            head = RequestHead(leader, request.method, request.target, headers)
             if request.is_renewal:  # a frame would wait behind all earlier ones
-                return await self._upstream.send(
-                    leader, request.method, request.target, headers, self._data, on_connected=self._on_connected
-                )
+                return await self._upstream.send(head, self._data, on_connected=self._on_connected)
             return await self._upstream.send_prefer_multiplexed(
-                leader,
-                request.method,
-                request.target,
-                headers,
-                self._data,
-                self._on_connected,
-                None if pending is None else pending.response,
+                head, self._data, self._on_connected, None if pending is None else pending.response
             )
         if resumable is not None:
             return await resumable.send(leader, headers)
         if request.body.size is not None:
             headers["Content-Length"] = str(request.body.size)
         # With Expect, a node that is not the leader rejects the request before the body is consumed.
-        return await self._upstream.send(leader, request.method, request.target, headers, request.body, expect=True)
+        head = RequestHead(leader, request.method, request.target, headers)
+        return await self._upstream.send(head, request.body, expect=True)

@@ -26,7 +26,7 @@ from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
 from raftfs.common.net.tls import server_context
 from raftfs.common.protocol.routes import ROUTES
 from raftfs.interfaces.s3.admission import S3AdmissionPolicy
-from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.common.http.admission_site import SIZES, RecordingApp, Site, until
 from tests.support.raw_http import read_response, request, send_raw
 from tests.system.tls.invalid_certificates import valid_certificate
@@ -185,7 +185,9 @@ async def test_frames_wait_are_rejected_and_are_dropped_when_cancelled(site: Sit
     upstream = Upstream()
 
     def send(name: str, **headers: str) -> asyncio.Task:
-        sending = upstream.send_prefer_multiplexed(site.url, "PUT", f"/v1/files/{name}", CIMultiDict(headers), b"x")
+        sending = upstream.send_prefer_multiplexed(
+            RequestHead(site.url, "PUT", f"/v1/files/{name}", CIMultiDict(headers)), b"x"
+        )
         return asyncio.create_task(sending)
 
     while upstream.fast_path_connection(site.url) is None:

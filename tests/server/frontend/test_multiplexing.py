@@ -17,7 +17,7 @@ from raftfs.common.http.body import RequestBody
 from raftfs.common.outgoing.buffered_response import BufferedResponse
 from raftfs.common.outgoing.sessions import read_body
 from raftfs.common.protocol.multiplexing_protocol import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
-from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.server.frontend.conftest import OpenFrontend
 
 LONG_BODY_BYTES = 100_000
@@ -47,7 +47,7 @@ class EchoNode:
 
 async def fetch(upstream: Upstream, url: str, target: str, body: bytes = b"") -> bytes:
     response = await upstream.send_prefer_multiplexed(
-        url, "PUT" if body else "GET", f"/v1/files/{target}", CIMultiDict(), body
+        RequestHead(url, "PUT" if body else "GET", f"/v1/files/{target}", CIMultiDict()), body
     )
     try:
         return await read_body(response, 3 * LONG_BODY_BYTES, errors.Unavailable)
@@ -58,7 +58,7 @@ async def fetch(upstream: Upstream, url: str, target: str, body: bytes = b"") ->
 async def is_framed(upstream: Upstream, url: str) -> bool:
     """Send a PUT with a long body, and return True if it was served on the multiplexed connection."""
     body = bytes(2 * LONG_BODY_BYTES)
-    response = await upstream.send_prefer_multiplexed(url, "PUT", "/v1/files/a", CIMultiDict(), body)
+    response = await upstream.send_prefer_multiplexed(RequestHead(url, "PUT", "/v1/files/a", CIMultiDict()), body)
     assert await read_body(response, 3 * LONG_BODY_BYTES, errors.Unavailable) == b"PUT " + body
     response.close()
     return isinstance(response, BufferedResponse)
@@ -123,7 +123,9 @@ class SizedNode:
 
 async def is_sized_transfer_framed(upstream: Upstream, url: str, method: str) -> bool:
     body = SizedNode.content if method == "PUT" else b""
-    response = await upstream.send_prefer_multiplexed(url, method, "/v1/files/a?sized", CIMultiDict(), body)
+    response = await upstream.send_prefer_multiplexed(
+        RequestHead(url, method, "/v1/files/a?sized", CIMultiDict()), body
+    )
     assert body + await read_body(response, len(SizedNode.content), errors.Unavailable) == SizedNode.content
     response.close()
     return isinstance(response, BufferedResponse)
@@ -241,5 +243,7 @@ async def test_frontend_relays_a_long_listing_in_one_frame(upstream: Upstream, o
         async with asyncio.timeout(5):
             while node.listings != 1:  # the frontend, too, opens its multiplexed connection in the background
                 node.listings = 0
-                response = await upstream.send_prefer_multiplexed(frontend.url, "GET", "/v1/dirs/a", CIMultiDict())
+                response = await upstream.send_prefer_multiplexed(
+                    RequestHead(frontend.url, "GET", "/v1/dirs/a", CIMultiDict())
+                )
                 assert await read_body(response, LONG_BODY_BYTES, errors.Unavailable) == bytes(LONG_BODY_BYTES)

@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS
 from raftfs.limits import ANSWER_HELD_BYTES_MAX
-from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
 
@@ -25,7 +25,7 @@ async def scripted_upstream(script: Script) -> AsyncIterator[tuple[Upstream, str
 
 
 async def fetch(upstream: Upstream, url: str) -> bytes:
-    response = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+    response = await upstream.send(RequestHead(url, "GET", "/v1/files/a", CIMultiDict()), None)
     try:
         return await response.read()
     finally:
@@ -86,7 +86,7 @@ async def test_unread_long_response_applies_backpressure_to_the_node() -> None:
         sent.set()
 
     async with scripted_upstream(script) as (upstream, url):
-        response = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+        response = await upstream.send(RequestHead(url, "GET", "/v1/files/a", CIMultiDict()), None)
         await asyncio.sleep(0.1)
         assert not sent.is_set()
         assert len(await response.read()) == 512 * ANSWER_HELD_BYTES_MAX

@@ -14,7 +14,7 @@ from raftfs.common.net.tls import Credentials, dialing_credentials
 from raftfs.common.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS
 from raftfs.config import NodesTLS, PeerTLS
 from raftfs.server.frontend import NodeDirectory
-from raftfs.server.frontend.upstream import Upstream
+from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.system.tls.invalid_certificates import issue_with_validity, valid_certificate
 from tests.system.tls.server import running_server, server_credentials
 
@@ -51,7 +51,7 @@ async def test_certificate_failure_on_a_write_is_a_connect_error(tmp_path: Path)
         for trusted, files in ((mine.ca, None), (mine.ca, other), (mine.ca, expired), (other.ca, mine)):
             async with open_upstream(trusted, files) as (upstream, _):
                 with pytest.raises(CONNECT_ERRORS):
-                    await upstream.send(url, "PUT", "/v1/files/a", CIMultiDict(), b"x")
+                    await upstream.send(RequestHead(url, "PUT", "/v1/files/a", CIMultiDict()), b"x")
 
 
 async def test_pooled_connection_is_not_reused_after_its_ca_is_removed(tmp_path: Path) -> None:
