@@ -28,7 +28,7 @@ def describe_bucket(bucket: Bucket) -> list[str]:
         "expendable_history": ["yes" if _is_history_expendable(bucket) else "no"],
         "object_lock": [_describe_object_lock(bucket.object_lock)],
         "public": [_describe_public_access(bucket)],
-        "public_access_block": _describe_block(bucket.public_access_block),
+        "public_access_block": _describe_public_access_block(bucket.public_access_block),
         "ownership": [bucket.ownership] if bucket.ownership else [],
         "cors": cors,
         "tags": [f"{key}={value}" for key, value in sorted((bucket.tags or {}).items())],
@@ -92,7 +92,7 @@ def _describe_public_access(bucket: Bucket) -> str:
     return f"{'yes, through' if bucket.is_public else 'no, despite'} {' and '.join(sources)}"
 
 
-def _describe_block(block: PublicAccessBlock | None) -> list[str]:
+def _describe_public_access_block(block: PublicAccessBlock | None) -> list[str]:
     if block is None:
         return []
     return [name for name, is_set in block.model_dump().items() if is_set]

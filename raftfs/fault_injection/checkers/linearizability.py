@@ -92,7 +92,7 @@ def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATI
     return verdict
 
 
-def revision_faults(history: Sequence[Operation]) -> list[str]:
+def find_revision_violations(history: Sequence[Operation]) -> list[str]:
     """Check the revisions in all responses, across files, and return a description of each violation.
 
     A response must not have a lower revision than any response that arrived before its request started. A change must

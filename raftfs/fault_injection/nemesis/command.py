@@ -16,7 +16,7 @@ from typing import Final, get_args
 
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers import history
-from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.nemesis.machine import check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.run import Options, run
 from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, FaultKind
@@ -140,7 +140,7 @@ def _validate_fault_kinds(text: str) -> str:
 def _check_saved_history(path: Path) -> int:
     operations = history.load(path)
     verdict = check(operations)
-    complaints = [*map(str, verdict.violations), *revision_faults(operations)]
+    complaints = [*map(str, verdict.violations), *find_revision_violations(operations)]
     print(*complaints, sep="\n")
     print(f"{len(operations)} operations in {verdict.parts} parts, {verdict.undecided} of them undecided: ", end="")
     result = "violated" if complaints else "undecided" if verdict.undecided else "clean"

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal
 from raftfs.client import AsyncClient
 from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.checkers import history
-from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.operations import ClientResults
@@ -183,7 +183,7 @@ class FaultTrial(ABC):
         report = self.report
         verdict = check(results.history)
         report.parts = verdict.parts
-        report.complaints += [*map(str, verdict.violations), *revision_faults(results.history)[:5]]
+        report.complaints += [*map(str, verdict.violations), *find_revision_violations(results.history)[:5]]
         report.complaints += [] if self.is_aborted else self.find_coverage_gaps(results)
         if not report.complaints and not report.local_reads.get("local"):
             report.complaints.append(NO_LOCAL_READS)

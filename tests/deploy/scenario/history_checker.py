@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.nemesis.operations import ClientResults
 
 _SHOWN_MAX = 5
@@ -15,7 +15,7 @@ def find_violations(notes: ClientResults, operations_min: int) -> list[str]:
     end with a read of every file, which is what reveals an acknowledged write that was lost."""
     verdict = check(notes.history)
     found: list[str] = [*notes.anomalies[:_SHOWN_MAX], *map(str, verdict.violations[:_SHOWN_MAX])]
-    found += revision_faults(notes.history)[:_SHOWN_MAX]
+    found += find_revision_violations(notes.history)[:_SHOWN_MAX]
     if verdict.undecided:
         found.append(f"{verdict.undecided} of {verdict.parts} parts of the history were too large to be judged")
     if notes.outcomes["ok"] < operations_min:

@@ -9,7 +9,7 @@ import pytest
 from raftfs.fault_injection.checkers import file_model
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.checkers.history import NEVER, Call, Operation
-from raftfs.fault_injection.checkers.linearizability import Undecided, check, revision_faults, search
+from raftfs.fault_injection.checkers.linearizability import Undecided, check, find_revision_violations, search
 from tests.fault_injection.checkers import histories
 
 A, B = "/d/a", "/d/b"
@@ -276,14 +276,14 @@ def _op_with_revision(revision: int, call: Call, result: str, begin: float, end:
 
 def test_decreasing_or_duplicate_revisions_in_responses_are_reported() -> None:
     change = _op_with_revision(5, h.Write(A, "a"), h.CREATED, 0, 1)
-    assert not revision_faults(
+    assert not find_revision_violations(
         [
             change,
             _op_with_revision(5, h.Read(B), h.MISSING, 2, 3),
             _op_with_revision(6, h.Write(B, "b"), h.CREATED, 2, 3),
         ]
     )
-    assert not revision_faults([change, _op_with_revision(4, h.Read(B), h.MISSING, 0.5, 3)])  # concurrent read
-    assert revision_faults([change, _op_with_revision(4, h.Read(B), h.MISSING, 2, 3)])
-    assert revision_faults([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 2, 3)])
-    assert revision_faults([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 0, 1)])
+    assert not find_revision_violations([change, _op_with_revision(4, h.Read(B), h.MISSING, 0.5, 3)])  # concurrent read
+    assert find_revision_violations([change, _op_with_revision(4, h.Read(B), h.MISSING, 2, 3)])
+    assert find_revision_violations([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 2, 3)])
+    assert find_revision_violations([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 0, 1)])

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from raftfs.common.http import header_names
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.checkers.history import NEVER, Operation
-from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, wait_until
 from tests.support.http_requests import HttpResponse, get, put
@@ -129,7 +129,7 @@ def _check_linearizable(history: list[Operation]) -> None:
     assert reads
     verdict = check(history)
     assert verdict.linearizable, "\n".join(map(str, verdict.violations))
-    assert not revision_faults(history)
+    assert not find_revision_violations(history)
     assert check(_with_a_stale_read(history)).violations, "the checker does not see a planted stale read"
 
 

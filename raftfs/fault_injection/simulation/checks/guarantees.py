@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from raftfs.fault_injection.checkers.history import Operation
 from raftfs.fault_injection.checkers.invariants import Checker, Violation
-from raftfs.fault_injection.checkers.linearizability import check, revision_faults
+from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.simulation.checks.cluster_time import ClusterTimeChecker
 from raftfs.fault_injection.simulation.checks.large_files import ChunkDurabilityChecker, LargeFileModel
 from raftfs.fault_injection.simulation.checks.lifecycle import ExpiryChecker
@@ -291,7 +291,7 @@ class Oracle:
                     "reads are of their revision",
                     f"{read.client}: {read.path} at revision {read.revision} gave {read.value!r}, not {value!r}",
                 )
-        for problem in revision_faults(self.history):
+        for problem in find_revision_violations(self.history):
             raise Violation("revisions follow real time", problem)
         verdict = check(self.history)
         if not verdict.linearizable:

@@ -20,15 +20,15 @@ def moved_over_bucket(directory: VersionRow, replaced: VersionRow | None, format
     keys = reserved_keys(format)
     if S3_KEYS.isdisjoint(namespace.decode_record(replaced.metadata).metadata):
         keys -= S3_KEYS
-    return _with_keys_of(replaced, directory, keys)
+    return _with_bucket_configuration(replaced, directory, keys)
 
 
 def with_configuration_of(bucket: VersionRow, directory: VersionRow, format: int) -> VersionRow:
     """Return ``directory`` with the configuration of ``bucket`` in place of its own."""
-    return _with_keys_of(bucket, directory, reserved_keys(format))
+    return _with_bucket_configuration(bucket, directory, reserved_keys(format))
 
 
-def _with_keys_of(bucket: VersionRow, directory: VersionRow, keys: frozenset[str]) -> VersionRow:
+def _with_bucket_configuration(bucket: VersionRow, directory: VersionRow, keys: frozenset[str]) -> VersionRow:
     record = namespace.decode_record(directory.metadata)
     configuration = reserved_part(namespace.decode_record(bucket.metadata).metadata, keys)
     if configuration == reserved_part(record.metadata, keys):

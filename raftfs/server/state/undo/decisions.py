@@ -136,7 +136,7 @@ class UndoDecider:
     def _has_ended_policies(self, bucket: str) -> bool:
         return any(one.ended_ms is not None for one in list_history_policies_in(self._db, bucket))
 
-    def decide_as_a_whole(self, event: Event) -> UndoStep | None:
+    def reverse_in_one_operation(self, event: Event) -> UndoStep | None:
         """Return a step that reverses a rename, or the deletion of a directory, with one operation. This preserves
         timestamps, authors and quotas, but is possible only if nothing has changed at these paths since."""
         change = event.changes[0]

@@ -97,7 +97,7 @@ class _Planner:
             following = UndoCursor(cursor.started, event.since)
             whole = None
             if event.changes and cursor.walk is None and event.since >= self._oldest:
-                whole = self._decider.decide_as_a_whole(event)
+                whole = self._decider.reverse_in_one_operation(event)
                 self.notices += find_reconfigured_buckets(self._db, self._selection, self._current, event)
             if whole is not None and event.changes[0].is_directory:
                 if steps:
