@@ -22,6 +22,7 @@ from functools import partial
 from raftfs.fault_injection.simulation import Report, Simulation, SimulationFailed
 from raftfs.fault_injection.simulation.coverage import format_coverage_table, sum_event_counts
 from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
+from raftfs.fault_injection.simulation.planted.earlier_labels import current_label
 from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO
 
 _SCENARIOS = {"retention": RETENTION_SCENARIO, "shortage": SHORTAGE_SCENARIO}
@@ -96,7 +97,9 @@ def _build_parser() -> argparse.ArgumentParser:
     )
     add_scenario("--retention", const="retention", help="attack locked versions and snapshots")
     add_scenario("--shortage", const="shortage", help="keep reading old versions on nearly full disks")
-    parser.add_argument("--plant", choices=sorted(PLANTED_BUGS), help="with this fault in the product")
+    parser.add_argument(
+        "--plant", type=current_label, choices=sorted(PLANTED_BUGS), help="with this fault in the product"
+    )
     return parser
 
 

@@ -11,10 +11,12 @@ import inspect
 
 import pytest
 
+from raftfs.fault_injection import simulate
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment import plain_pysyncobj
 from raftfs.fault_injection.simulation.planted import catalog, chunk_faults, eviction_faults
 from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
+from raftfs.fault_injection.simulation.planted.earlier_labels import EARLIER_LABELS
 from raftfs.testing import Simulation, SimulationFailed
 from tests.support.stages import quick_first
 
@@ -32,6 +34,12 @@ def test_planted_bug_is_found_within_its_seed_limit(name: str) -> None:
             Simulation(seed, plant=planted.without_bug).run()
             return
     pytest.fail(f"{planted.max_seeds} seeds did not find it")
+
+
+def test_command_accepts_the_labels_of_earlier_releases() -> None:
+    parser = simulate._build_parser()
+    for label in EARLIER_LABELS:
+        assert parser.parse_args(["--plant", label]).plant in PLANTED_BUGS
 
 
 def test_methods_of_planted_classes_override_existing_methods() -> None:

@@ -434,16 +434,16 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "rule 1: acknowledgements before durability": PlantedBugCase(
         BugSpec(MemberComponents(raft=AcksBeforeDurable), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 200
     ),
-    "rule 2: removal of what matches": PlantedBugCase(
+    "rule 2: matching entries are truncated": PlantedBugCase(
         _raft_bug(TruncatesMatchingEntries, "break_wire", "kill"), 200, MemberComponents(raft=ResendsOldEntries)
     ),
-    "rule 3: every acknowledgement counts": PlantedBugCase(
+    "rule 3: stale acknowledgements count": PlantedBugCase(
         BugSpec(MemberComponents(raft=CountsStaleAcks), single_fault="deliver_an_old_answer", nodes=5), 20
     ),
     "rule 4: unverified entries are committed": PlantedBugCase(
         BugSpec(MemberComponents(raft=CommitsUnverifiedEntries), harm=("strand",), append_bytes=100), 100
     ),
-    "rule 5: no loyalty to a live leader": PlantedBugCase(
+    "rule 5: votes despite a live leader": PlantedBugCase(
         _bug_spec_for_elections(VotesDespiteLiveLeader, "break_a_link"), 20
     ),
     "rule 5: no pre-vote": PlantedBugCase(_bug_spec_for_elections(SkipsPreVote, "break_a_link"), 20),
@@ -451,21 +451,25 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         BugSpec(MemberComponents(raft=LeadsWithoutQuorum), single_fault="silence_the_leader"), 20
     ),
     "rule 6: no quick failover": PlantedBugCase(_bug_spec_for_elections(SkipsFastFailover, "kill_the_leader"), 20),
-    "rule 7: proposals without an end": PlantedBugCase(
+    "rule 7: proposals never time out": PlantedBugCase(
         BugSpec(MemberComponents(proposals=NeverExpiresProposals), harm=("depose",)), 100
     ),
-    "rule 8: no bound of what is in flight": PlantedBugCase(_raft_bug(IgnoresFlowControl, "starve"), 100),
-    "rule 9: members are believed": PlantedBugCase(_raft_bug(SkipsMessageValidation, "talk_nonsense", "kill"), 20),
-    "rule 9: strangers are let in": PlantedBugCase(BugSpec(roster=AdmitsNonMembers, harm=("come_as_a_stranger",)), 20),
-    "application before durability": PlantedBugCase(
+    "rule 8: no flow control": PlantedBugCase(_raft_bug(IgnoresFlowControl, "starve"), 100),
+    "rule 9: messages are not validated": PlantedBugCase(
+        _raft_bug(SkipsMessageValidation, "talk_nonsense", "kill"), 20
+    ),
+    "rule 9: non-members are admitted": PlantedBugCase(
+        BugSpec(roster=AdmitsNonMembers, harm=("come_as_a_stranger",)), 20
+    ),
+    "entries are applied before they are durable": PlantedBugCase(
         BugSpec(MemberComponents(raft=AppliesBeforeDurable), harm=("restart_all",), slow=_SLOW_DISKS), 200
     ),
     "reads without confirmation": PlantedBugCase(_bug_spec_for_reads(SkipsReadConfirmation), 300),
-    "reads at once in a new term": PlantedBugCase(_bug_spec_for_reads(ReadsBeforeFirstCommit), 300),
-    "answers of another entry": PlantedBugCase(
+    "reads before the first commit of a term": PlantedBugCase(_bug_spec_for_reads(ReadsBeforeFirstCommit), 300),
+    "a proposal gets the results of another entry": PlantedBugCase(
         BugSpec(MemberComponents(proposals=IgnoresProposalTerm), harm=("depose",)), 300
     ),
-    "unknown called not applied": PlantedBugCase(
+    "an unknown outcome is reported as not applied": PlantedBugCase(
         BugSpec(MemberComponents(proposals=ReportsUnknownAsNotApplied), harm=("depose",)), 200
     ),
     "deferred commit: a read does not wait for it": PlantedBugCase(BugSpec(service=read_before_deferred_commit), 20),
@@ -474,16 +478,16 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "journal is not synced": PlantedBugCase(BugSpec(forgets=".segment"), 50),
     "contents are not synced": PlantedBugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),
     "names are not synced": PlantedBugCase(BugSpec(forgets_names=_is_directly_in_data_dir), 50),
-    "members: names are trusted": PlantedBugCase(
+    "members: the data directory's UUID is ignored": PlantedBugCase(
         BugSpec(roster=IgnoresDirectoryUuid, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
     ),
-    "members: an older copy is trusted": PlantedBugCase(
+    "members: a rolled-back disk is trusted": PlantedBugCase(
         BugSpec(
             MemberComponents(raft=partial(Raft, rollback=IgnoresRollbacks)), rollbacks=True, harm=("starve",), nodes=3
         ),
         100,
     ),
-    "members: listeners count": PlantedBugCase(_bug_spec_for_membership(CountsLearnersInQuorum), 100),
+    "members: learners count toward the quorum": PlantedBugCase(_bug_spec_for_membership(CountsLearnersInQuorum), 100),
     "members: two changes at once": PlantedBugCase(_bug_spec_for_membership(OverlapsMembershipChanges), 100),
     "members: a removed member is refused at once": PlantedBugCase(
         BugSpec(roster=RejectsRemovedMemberEarly, changes=("remove",), harm=("depose", "isolate")), 200
@@ -492,9 +496,11 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         BugSpec(MemberComponents(clocks=TrustsLeaderClock), harm=("jump_wall",)), 20
     ),
     "retries without a key": PlantedBugCase(BugSpec(idempotency_keys=False), 50),
-    "half of a transaction stays": PlantedBugCase(BugSpec(machine=skip_transaction_rollback), 20),
-    "files are made of what was": PlantedBugCase(BugSpec(machine=compose_from_stale_source, composes=True), 20),
-    "what was forgotten stays": PlantedBugCase(
+    "a rejected transaction is not rolled back": PlantedBugCase(BugSpec(machine=skip_transaction_rollback), 20),
+    "a file is composed from a stale source": PlantedBugCase(
+        BugSpec(machine=compose_from_stale_source, composes=True), 20
+    ),
+    "a permanently deleted version remains": PlantedBugCase(
         BugSpec(machine=keep_forgotten_current_version, forgets_versions=True), 20
     ),
     "lifecycle: a replaced rule applies": PlantedBugCase(
@@ -512,7 +518,7 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     ),
     "locks: they end with their delegation": PlantedBugCase(BugSpec(machine=drop_delegated_locks, locks=True), 20),
     "locks: a mount writes after its lease": PlantedBugCase(BugSpec(machine=ignore_leases, locks=True), 100),
-    "states that are one are said to differ": PlantedBugCase(BugSpec(machine=report_divergent_hashes), 5),
+    "equal states report different hashes": PlantedBugCase(BugSpec(machine=report_divergent_hashes), 5),
     "full disks: a pack is copied before it is freed": PlantedBugCase(
         BugSpec(machine=full_disks.skip_truncation_during_repack, fills_disks=True, harm=("pause",)), 8
     ),
@@ -531,23 +537,25 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "retention: clock steps count": _retention_bug(retention_faults.count_clock_steps, "jump_wall"),
     "chunks: bytes are not synced": PlantedBugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
     "chunks: names are not synced": PlantedBugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
-    "chunks: a put is forgotten": PlantedBugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
+    "chunks: a new put keeps the garbage mark": PlantedBugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
     "chunks: no grace period": PlantedBugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
-    "chunks: collection by an old state": PlantedBugCase(_gc_bug(service=chunk_faults.collect_from_stale_state), 100),
+    "chunks: garbage collection uses a stale state": PlantedBugCase(
+        _gc_bug(service=chunk_faults.collect_from_stale_state), 100
+    ),
     "chunks: members change while chunks are missing": PlantedBugCase(
         _scripted_bug("remove_replicas", service=chunk_faults.assume_members_have_all_chunks, changes=("end_removed",)),
         3,
     ),
-    "chunks: old copies count": PlantedBugCase(
+    "chunks: replicas sent long ago are not sent again": PlantedBugCase(
         _scripted_bug("confirm_late", service=chunk_faults.skip_resending_old_chunks, grace_s=1.0), 3
     ),
-    "chunks: a late commit is not expected": PlantedBugCase(
+    "chunks: undecided chunks are collected": PlantedBugCase(
         _scripted_bug("commit_late", service=chunk_faults.collect_undecided_chunks, grace_s=1.0), 3
     ),
-    "trimming: one yes is enough": PlantedBugCase(
+    "eviction: one confirmation is enough": PlantedBugCase(
         _placement_bug(service=eviction_faults.evict_after_one_confirmation, harm=("slow_down", "fill_disk")), 20
     ),
-    "trimming: a table without holders": PlantedBugCase(
+    "eviction: a slot without owners needs no confirmation": PlantedBugCase(
         _placement_bug(
             service=eviction_faults.evict_without_replica_minimum,
             machine=eviction_faults.accept_ownerless_slots,
@@ -555,25 +563,25 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         ),
         5,
     ),
-    "trimming: a yes without reading": PlantedBugCase(
+    "eviction: an unverified replica is confirmed": PlantedBugCase(
         _placement_bug(service=eviction_faults.confirm_without_reading, loses_chunks=True, harm=("slow_down",)), 50
     ),
-    "trimming: a yes before the name is durable": PlantedBugCase(
+    "eviction: a replica is confirmed before it is durable": PlantedBugCase(
         _scripted_bug("lose_a_name", service=eviction_faults.confirm_before_durable), 3
     ),
-    "trimming: a yes is no put": PlantedBugCase(
+    "eviction: a confirmation does not renew the grace period": PlantedBugCase(
         _scripted_bug("vouch_for_what_is_old", service=eviction_faults.confirm_without_renewing_grace, grace_s=6.0), 3
     ),
-    "trimming: a yes by an old table": PlantedBugCase(
+    "eviction: a member confirms a slot that it does not own": PlantedBugCase(
         _scripted_bug("vouch_by_an_old_table", service=eviction_faults.confirm_without_owning_slot), 3
     ),
-    "trimming: a newer table is ignored": PlantedBugCase(
+    "eviction: a newer placement table is ignored": PlantedBugCase(
         _scripted_bug("hold_again", service=eviction_faults.evict_with_stale_table, changes=("end_removed",)), 3
     ),
-    "trimming: a put is ignored": PlantedBugCase(
+    "eviction: a new put is ignored": PlantedBugCase(
         _scripted_bug("put_again", store=eviction_faults.EvictsDespiteNewPut), 3
     ),
-    "trimming: old answers count": PlantedBugCase(
+    "eviction: stale confirmations count": PlantedBugCase(
         _scripted_bug("sleep_too_long", service=eviction_faults.evict_with_stale_confirmations), 3
     ),
 }
