@@ -62,8 +62,8 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     (
         "server/state/rules.py",
-        f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION}\n",
-        f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION},"
+        f" {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION},\n",
+        f" {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION},"
         f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={NEXT_COPY_ENTRIES_MAX})\n",
     ),
     (
