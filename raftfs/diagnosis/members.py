@@ -129,9 +129,10 @@ def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: i
             yield _CORRUPT_FILES.make_problem(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
             )
-        if member.missing_chunks and not _lacks_only_new_chunks(member, goal):
+        if member.under_replicated_chunks and not _lacks_only_new_chunks(member, goal):
             yield _MISSING_CHUNKS.make_problem(
-                member.id, f"is missing {plural(member.missing_chunks, 'chunk')}, so some data is under-replicated"
+                member.id,
+                f"is missing {plural(member.under_replicated_chunks, 'chunk')}, so some data is under-replicated",
             )
 
 

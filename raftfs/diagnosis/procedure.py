@@ -71,19 +71,26 @@ async def diagnose_cluster(
 ) -> Diagnosis:
     """Diagnose a cluster. ``extra`` are findings from other sources to include in the result.
 
-    Repeat the diagnosis a few times if a finding may be transient. If the only transient finding is missing chunks,
-    wait longer, until the members have the chunks that were referenced during the first attempt. Do not repeat it after
-    ``repeat_s``. Raises the errors of ``queries.status``.
+    Repeat the diagnosis a few times if a finding may be transient. If the only transient finding is missing chunks, or
+    some are unchecked, wait longer, until the members have the chunks that were referenced during the first attempt. Do
+    not repeat it after ``repeat_s``. Raises the errors of ``queries.status``.
     """
     start, goal, attempts = time.monotonic(), None, 0
     while True:
         found, applied = await _diagnose_once(queries, goal, extra)
         goal, attempts = applied if goal is None else goal, attempts + 1
         transient, elapsed_s = {one.about for one in found.findings} & _TRANSIENT_KINDS, time.monotonic() - start
+        if _has_unchecked_chunks(found, goal):  # no finding, but they may turn out to be missing
+            transient.add("chunks")
         fetching = transient == {"chunks"} and elapsed_s < limits.DOCTOR_CHUNKS_S_MAX
         if not transient or elapsed_s >= repeat_s or not (attempts < limits.DOCTOR_LOOKS_MAX or fetching):
             return await add_disk_usage(queries, found)
         await asyncio.sleep(limits.DOCTOR_LOOK_PAUSE_S)
+
+
+def _has_unchecked_chunks(found: Diagnosis, goal: int) -> bool:
+    members = [member for probe in found.probes if probe.status is not None for member in probe.status.members]
+    return any(member.unchecked_chunks and (member.complete_index or 0) < goal for member in members)
 
 
 async def _diagnose_once(

@@ -55,7 +55,9 @@ class Member(_Response):
     - ``formats``: the data format versions that the member's release supports.
     - ``clock_ahead_ms``: how far the member's clock is ahead of the cluster time; negative if it is behind.
     - ``missing_chunks``, ``missing_bytes``: the chunks that the member should store but does not have, or has not
-      checked yet.
+      checked yet. Zero guarantees that it has them all.
+    - ``unchecked_chunks``, ``unchecked_bytes``: the part of those that was written in the last few seconds, and has
+      normally arrived. Only the remainder is under-replicated. Null for a release before 0.6.0.
     - ``lost_chunks``: the number of missing chunks for which no member has an intact replica.
     - ``complete_index``: a Raft log index. The member has all the chunks that files referenced when it applied that
       entry. To wait for the chunks that are missing now, note the current ``applied_index`` and wait until
@@ -119,6 +121,18 @@ class Member(_Response):
     state_transfer: str | None = None
     storage_fault: str | None = None
     permission_problem: str | None = None
+    unchecked_chunks: int | None = None
+    unchecked_bytes: int | None = None
+
+    @property
+    def under_replicated_chunks(self) -> int | None:
+        """The missing chunks without the unchecked ones. Use it for monitoring, not to decide whether data is safe."""
+        return None if self.missing_chunks is None else self.missing_chunks - (self.unchecked_chunks or 0)
+
+    @property
+    def under_replicated_bytes(self) -> int | None:
+        """The size of the under-replicated chunks."""
+        return None if self.missing_bytes is None else self.missing_bytes - (self.unchecked_bytes or 0)
 
 
 class MemberRequest(_Request):

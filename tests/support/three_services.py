@@ -181,8 +181,8 @@ class FakeCluster:
 
     def missing_chunks(self, name: str) -> int | None:
         """Return the number of chunks that a member reports as missing."""
-        missing = self.services[name].backfill.missing_chunk_totals
-        return None if missing is None else missing.chunks
+        shortfall = self.services[name].backfill.shortfall
+        return None if shortfall is None else shortfall.missing.chunks
 
     async def backfill(self, name: str) -> None:
         """Run two backfill rounds: the first detects missing chunks, and the second fetches them."""

@@ -413,7 +413,10 @@ def _cluster_status_lines(found: ClusterStatus) -> list[str]:
             member.id,
             "rejoining" if member.rejoining else member.role,
             "yes" if member.reachable else "NO",
-            *("-" if value is None else value for value in (member.applied_index, member.lag, member.missing_chunks)),
+            *(
+                "-" if value is None else value
+                for value in (member.applied_index, member.lag, member.under_replicated_chunks)
+            ),
             _supported_formats_text(member.formats),
             member.url,
             member.peer,
@@ -468,9 +471,10 @@ def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
         *(f"{m.id} is draining: no new chunks are placed on it" for m in found.members if m.leaving),
         *([f"under-replicated placement slots: {found.slots_short} of 256"] if found.slots_short else []),
         *(
-            f"{m.id} is missing {output.human_bytes(m.missing_bytes)}; that data has one replica fewer than it should"
+            f"{m.id} is missing {output.human_bytes(m.under_replicated_bytes)}; that data has one replica fewer than "
+            "it should"
             for m in found.members
-            if m.missing_bytes
+            if m.under_replicated_bytes
         ),
         *(
             f"{m.id} is missing {plural(m.lost_chunks, 'chunk')} with no intact replica on any member: see its log"

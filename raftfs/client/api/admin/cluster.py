@@ -354,9 +354,10 @@ def describe_unreachable_peers(status: ClusterStatus, member: Member) -> Iterato
 
 def _describe_missing_chunks(member: Member, log_index: int) -> str:
     text = f"{member.id} has all chunks only up to log entry {member.complete_index or 0} of {log_index}"
+    if member.under_replicated_chunks:
+        text += f": it is missing {plural(member.under_replicated_chunks, 'chunk')}"
+    elif member.unchecked_chunks:
+        text += f": it has not checked {plural(member.unchecked_chunks, 'new chunk')} yet"
     if member.missing_chunks and member.full:
-        return (
-            f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}, and its disk is full (see raftfs "
-            "cluster capacity)"
-        )
-    return f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}" if member.missing_chunks else text
+        text += ", and its disk is full (see raftfs cluster capacity)"
+    return text

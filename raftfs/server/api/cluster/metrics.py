@@ -165,8 +165,9 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     for name, text, field in (
         ("format_version_max", "Newest data format version that the member's release supports", "formats"),
         ("lag_entries", "Raft log entries by which the member is behind the commit index", "lag"),
-        ("missing_chunks", "Chunks that the member has yet to fetch", "missing_chunks"),
-        ("missing_bytes", "Bytes of the chunks that the member has yet to fetch", "missing_bytes"),
+        ("missing_chunks", "Chunks that the member has yet to fetch", "under_replicated_chunks"),
+        ("missing_bytes", "Bytes of the chunks that the member has yet to fetch", "under_replicated_bytes"),
+        ("unchecked_chunks", "New chunks whose arrival the member has not checked yet", "unchecked_chunks"),
         ("lost_chunks", "Chunks missing on the member for which no member has an intact replica", "lost_chunks"),
         ("damaged_contents", "Corrupt small files that the member could not repair", "damaged_contents"),
         ("state_differs", "1 if the member's state has diverged from that of this node", "differs"),

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Iterable, Sequence, Set
 from functools import partial
 from itertools import islice
+from typing import Final
 
 from raftfs import limits
 from raftfs.common.wording import plural
@@ -20,6 +21,7 @@ from raftfs.server.service.chunk_replication.missing_chunks import (
     MissingChunk,
     MissingChunks,
     MissingChunkTotals,
+    Shortfall,
 )
 from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -30,6 +32,9 @@ from raftfs.server.state.queries.chunk_usage import find_chunk_uses
 from raftfs.server.state.reads.chunks import estimate_chunks_after_seq, find_chunks, last_chunk_seq
 
 _log = logging.getLogger(__name__)
+
+_SCAN_DELAY_S_MAX: Final = 60.0
+"""If a scan is this late, the chunks that wait for it are reported as under-replicated: nothing would fetch them."""
 
 
 class Backfill:
@@ -53,6 +58,7 @@ class Backfill:
         self._workers, self._consensus = context.workers, context.consensus
         self._period_s, self._timeout_s = context.config.backfill_period_s, context.config.request_deadline_s
         self._store = replicas.store
+        self._clock = context.clock
         self._transfers = BackfillTransfers(context, replicas)
         self._cursor_file = CursorFile(context.config.data_dir, replicas.store.directories)
         self._table_number = 0  # the placement table that the scan is based on
@@ -65,6 +71,7 @@ class Backfill:
         self._slots_to_compare: set[int] = set()
         self._is_counted = False  # the first comparison under this table has ended
         self._scanned_index = 0  # the chunks referenced at this log index have been scanned
+        self._scanned_s = context.clock.monotonic()  # when the last scan ended
         self._complete_index = 0
         self._queried_peers: set[tuple[str, str]] = set()  # (id, directory UUID) queried for all lost chunks
         self._disconnected_peers: set[str] = set()  # disconnected at some time since that query
@@ -114,13 +121,18 @@ class Backfill:
         return is_fetching or bool(self._slots_to_compare) or self._needs_full_scan
 
     @property
-    def missing_chunk_totals(self) -> MissingChunkTotals | None:
-        """The count and size of the assigned chunks that are absent or not scanned yet; zero means that all are
-        present. None while directories are being compared with the state."""
+    def shortfall(self) -> Shortfall | None:
+        """The assigned chunks that may be absent. None while directories are being compared with the state."""
         if self._scanned_seq is None or self._slots_to_compare or not self._uses_latest_table:
             return None
         unscanned = self._reader.run_query(estimate_chunks_after_seq, self._scanned_seq, self._owned_slots)
-        return self.missing.totals.plus(unscanned).plus((len(self._corrupt_digests), 0))
+        missing = self.missing.totals.plus(unscanned).plus((len(self._corrupt_digests), 0))
+        if self._clock.monotonic() - self._scanned_s > self._period_s + _SCAN_DELAY_S_MAX:
+            return Shortfall(missing, unchecked=MissingChunkTotals(0, 0))
+        unchecked = MissingChunkTotals(*unscanned)
+        if self._complete_index:  # otherwise the node is catching up, and what it lacks is hardly in flight
+            unchecked = unchecked.plus(MissingChunkTotals.from_chunks(self.missing.new.values()))
+        return Shortfall(missing, unchecked)
 
     @property
     def lost_chunk_count(self) -> int:
@@ -184,7 +196,7 @@ class Backfill:
         await self._note_foreign_changes()
         await self._queue_corrupt_chunks()
         await self._query_peers_for_lost_chunks()
-        self.missing.enqueue_new()
+        await self._queue_new_chunks()
         await self._fetch_missing_chunks()
         self._update_backfilled_index()
         await self._compare_slots()
@@ -306,12 +318,21 @@ class Backfill:
             page = await self._thread.call(
                 partial(backfill_scans.scan_newer_chunks, self._store, self._owned_slots, first_seq)
             )
-            # No await in between: ``missing_chunk_totals`` adds the chunks after ``_scanned_seq`` to the known ones.
+            # No await in between: ``shortfall`` adds the chunks after ``_scanned_seq`` to the known ones.
             self._scanned_seq = page.next_seq - 1
             self.missing.add_new(page.missing)
             if page.is_last:
                 break
         self._scanned_index = index
+        self._scanned_s = self._clock.monotonic()
+
+    async def _queue_new_chunks(self) -> None:
+        """A queued chunk counts as under-replicated, so first drop those that were only in flight."""
+        newest = islice(reversed(self.missing.new.values()), limits.BACKFILL_PAGE_CHUNKS)
+        refs = [chunk.ref for chunk in newest]
+        if refs and self._complete_index:
+            await self._untrack_unneeded_chunks(refs)
+        self.missing.enqueue_new()
 
     async def _queue_corrupt_chunks(self) -> None:
         if corrupt := self._corrupt_digests.copy():

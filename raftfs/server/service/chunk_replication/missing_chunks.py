@@ -33,6 +33,18 @@ class MissingChunkTotals(NamedTuple):
         return MissingChunkTotals(self.chunks + other[0], self.bytes + other[1])
 
 
+class Shortfall(NamedTuple):
+    """Decisions about safety use ``missing``. Reports use ``under_replicated``, which ordinary writes leave at zero."""
+
+    missing: MissingChunkTotals  # not known to be present; zero guarantees that all chunks are
+    unchecked: MissingChunkTotals  # the part of ``missing`` that is too new to tell: not scanned, or maybe in flight
+
+    @property
+    def under_replicated(self) -> MissingChunkTotals:
+        chunks = self.missing.chunks - self.unchecked.chunks
+        return MissingChunkTotals(chunks, self.missing.bytes - self.unchecked.bytes)
+
+
 class SeqRange(msgspec.Struct, frozen=True, array_like=True):
     """Among the chunks with the numbers ``first`` to ``last``, ``chunks`` unlisted ones were missing."""
 

@@ -232,7 +232,7 @@ def _describe_placement(
             disk_bytes=size,
             slots=now.get(name, 0),
             leaving=name in table.draining,
-            missing_bytes=None if (status := statuses[name]) is None else status.missing_bytes,
+            missing_bytes=None if (status := statuses[name]) is None else status.under_replicated_bytes,
             planned_slots=None if later is None else later.get(name, 0),
             fetch_bytes=None if planned is None else used * fetches.get(name, 0) // rebalance_plan.SLOT_COUNT,
         )

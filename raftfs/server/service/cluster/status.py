@@ -48,7 +48,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     applied_index: int
     commit_index: int
     revision: int
-    missing_chunks: int | None  # chunks still to fetch; None until they are counted
+    missing_chunks: int | None  # chunks not known to be present; None until they are counted
     format_min: int  # range of data formats that its release supports
     format_max: int
     complete_index: int = 0  # it has all of its chunks that were referenced at this log index
@@ -83,6 +83,12 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     started_s: float = 0.0  # on its monotonic clock; only a change matters, which shows that it has restarted
     hold_changes: int = 0  # see ReadHolds.changes
     delaying_readers: tuple[DelayingReader, ...] = ()
+    unchecked_chunks: int | None = None  # see Shortfall; None from releases that do not report it
+    unchecked_bytes: int | None = None
+
+    @property
+    def under_replicated_bytes(self) -> int | None:
+        return None if self.missing_bytes is None else self.missing_bytes - (self.unchecked_bytes or 0)
 
     @property
     def can_store_data(self) -> bool:
@@ -94,7 +100,7 @@ _decoder = msgspec.msgpack.Decoder(NodeStatus)
 _MEMBER_MODEL_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
     "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect", "state_transfer",
-    "permission_problem",
+    "permission_problem", "unchecked_chunks", "unchecked_bytes",
 )  # fmt: skip
 """The fields of ``NodeStatus`` that are copied to ``models.Member`` under the same names."""
 
@@ -284,7 +290,8 @@ class ClusterView:
     async def _own_status(self) -> NodeStatus:
         if self._space.may_fill_up_soon and self.storage_fault is None:  # stalled writes may occupy all workers
             await self._workers.run(self._space.refresh)
-        applied, missing = self._reader.applied_position(), self._backfill.missing_chunk_totals
+        applied = self._reader.applied_position()
+        missing, unchecked = self._backfill.shortfall or (None, None)
         return NodeStatus(
             applied.index,
             self._consensus.commit_index,
@@ -324,6 +331,8 @@ class ClusterView:
             started_s=self._started_s,
             hold_changes=self._holds.changes,
             delaying_readers=self._holds.delaying,
+            unchecked_chunks=None if unchecked is None else unchecked.chunks,
+            unchecked_bytes=None if unchecked is None else unchecked.bytes,
         )
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
@@ -398,11 +407,16 @@ class ClusterView:
         ]
 
     def _describe_chunks(self) -> str:
-        missing, lost = self._backfill.missing_chunk_totals, self._backfill.lost_chunk_count
-        if missing is None:
+        shortfall = self._backfill.shortfall
+        if shortfall is None:
             return "the check for missing chunks has not finished yet"
+        missing = shortfall.under_replicated
         text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
-        return f"{text}; no member has an intact replica of {lost} of them" if lost else text
+        if lost := self._backfill.lost_chunk_count:
+            text += f"; no member has an intact replica of {lost} of them"
+        if shortfall.unchecked.chunks:
+            text += f"; {plural(shortfall.unchecked.chunks, 'new chunk')} not checked yet"
+        return text
 
     def _describe_missing_leader(self, is_formed: bool) -> str:
         if self._consensus.status().is_removed:

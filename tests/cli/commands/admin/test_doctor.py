@@ -312,6 +312,14 @@ def test_chunks_written_after_the_first_check_are_not_reported_missing(
     assert ("chunks" in [finding.about for finding in find_problems(view.status, [view], goal)]) is lacks
 
 
+@pytest.mark.parametrize(("unchecked", "reported"), [(5, []), (3, ["2 chunks"]), (None, ["5 chunks"])])
+def test_unchecked_chunks_are_not_reported_missing(unchecked: int | None, reported: list[str]) -> None:
+    status = fake_status("n2", n2__missing_chunks=5, n2__unchecked_chunks=unchecked)
+    view = MemberProbe("n2", "http://n2", status, "", 999_990.0, 1_000_010.0)
+    found = [finding.what for finding in find_problems(status, [view]) if finding.about == "chunks"]
+    assert found == [f"is missing {count}, so some data is under-replicated" for count in reported]
+
+
 def test_request_latency_is_not_reported_as_clock_skew() -> None:
     slow = MemberProbe("n2", "http://n2", fake_status("n2", node__time_ms=1_003_000), "", 999_000.0, 1_007_000.0)
     quick = [

@@ -94,7 +94,7 @@ async def test_more_chunks_than_the_queue_holds_are_counted_and_fetched_in_one_p
         await backfill.run_round()
     digests = await add_chunks(cluster, "n1", 100)
     await backfill.run_round()
-    assert backfill.missing_chunk_totals == (100, 100 * CHUNK_LENGTH)
+    assert backfill.shortfall.missing == (100, 100 * CHUNK_LENGTH)
     assert backfill.missing.listed_digests()
     assert set(backfill.missing.listed_digests()) <= set(digests[-10:]), "the newest come first"
     listings = store.listings

@@ -5,8 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 
+import msgspec
+
 from raftfs import limits
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.cluster.status import NodeStatus
 from tests.support.three_services import FakeCluster
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 1)
@@ -74,10 +78,13 @@ async def test_status_and_readiness_report_the_missing_bytes(three: FakeCluster)
     async with three.member_down("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
-    for _ in range(2):  # before and after the scan
+    before_scan = "0 chunks (0 bytes) still to be fetched from other members; 3 new chunks not checked yet"
+    after_scan = f"3 chunks ({len(BIG)} bytes) still to be fetched from other members"
+    for text in (before_scan, after_scan):
         status = await three.leader.cluster.status()
         assert [member.missing_bytes for member in status.members if member.id == "n3"] == [len(BIG)]
-        assert readiness_text() == f"3 chunks ({len(BIG)} bytes) still to be fetched from other members"
+        assert readiness_text() == text
+        three.services["n3"].backfill.request_full_scan()
         await three.services["n3"].backfill.run_round()
 
 
@@ -115,3 +122,63 @@ async def test_member_is_complete_only_with_what_was_written_while_it_was_down(t
     await three.put("/later", b"later writes do not keep it waiting")
     assert await failed_checks() == set()
     assert three.digests("n3") == three.digests("n1")
+
+
+async def _upload(three: FakeCluster) -> bytes:
+    data = os.urandom(limits.INLINE_FILE_BYTES_MAX + 1)
+    await three.put(f"/{data[:8].hex()}", data, write=WriteOptions(ack="all"))
+    return data
+
+
+async def _missing_and_under_replicated(three: FakeCluster) -> tuple[int | None, int | None]:
+    member = (await three.leader.cluster.status()).members[2]
+    return member.missing_chunks, member.under_replicated_chunks
+
+
+async def test_new_chunks_are_under_replicated_only_if_the_scan_has_stalled(three: FakeCluster) -> None:
+    for _ in range(3):
+        await three.services["n3"].backfill.run_round()
+        await _upload(three)
+        three.clock.advance(30.0)
+        assert await _missing_and_under_replicated(three) == (1, 0)
+    three.clock.advance(3600.0)
+    assert await _missing_and_under_replicated(three) == (1, 1)
+
+
+async def test_chunk_that_arrives_after_a_scan_is_never_under_replicated(three: FakeCluster) -> None:
+    backfill = three.services["n3"].backfill
+    await _upload(three)
+    await backfill.run_round()
+    async with three.member_down("n3"):
+        await three.put("/f", BIG)
+    three.log.catch_up("n3")
+    await backfill.run_round()
+    assert await _missing_and_under_replicated(three) == (3, 0)
+    await three.put("/same-chunks", BIG, write=WriteOptions(ack="all"))
+    next_round = asyncio.create_task(backfill.run_round())
+    while not next_round.done():
+        assert (backfill.shortfall.under_replicated, backfill.is_complete) == ((0, 0), True)
+        await asyncio.sleep(0)
+    assert await _missing_and_under_replicated(three) == (0, 0)
+
+
+async def test_steady_uploads_do_not_hide_a_chunk_that_cannot_be_fetched(three: FakeCluster) -> None:
+    await _upload(three)
+    await three.backfill("n3")
+    async with three.member_down("n3"):
+        await three.put("/f", BIG)
+    three.log.catch_up("n3")
+    for name in ("n1", "n2"):
+        three.chunk_file(name, hash_chunk(BIG[-1:])).unlink()
+    await three.services["n3"].backfill.run_round()
+    for _ in range(3):
+        await three.services["n3"].backfill.run_round()
+        await _upload(three)
+        assert await _missing_and_under_replicated(three) == (2, 1)
+
+
+def test_all_missing_chunks_of_an_older_release_count_as_under_replicated() -> None:
+    status = NodeStatus(1, 1, 1, 2, 1, 8, missing_bytes=200, unchecked_chunks=2, unchecked_bytes=200)
+    older = msgspec.to_builtins(status)[: NodeStatus.__struct_fields__.index("unchecked_chunks")]
+    assert status.under_replicated_bytes == 0
+    assert msgspec.convert(older, NodeStatus).under_replicated_bytes == 200

@@ -1,7 +1,7 @@
 // The capacity of the cluster and its members, and the dialogs that start and stop draining a member.
 
 import {getJson, request} from "../api/client.js";
-import {diskUsage, witnessFigures} from "../cluster/members.js";
+import {diskUsage, underReplicatedBytes, witnessFigures} from "../cluster/members.js";
 import {make} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatBytes, formatSeconds} from "../common/format.js";
@@ -28,7 +28,7 @@ function memberState(member, status) {
 function memberRow(member, status, placement) {
   const slots = placement.members.find(each => each.id === member.id)?.slots ?? 0, action = member.leaving ? "Stop draining" : "Drain";
   return [member.id, memberState(member, status), diskUsage(member) ?? "unknown", `${Math.round(100 * slots / SLOTS)}%`,
-    bytesOrUnknown(member.missing_bytes),
+    bytesOrUnknown(underReplicatedBytes(member)),
     make("button", {"aria-label": `${action} ${member.id}`, disabled: !status.quorum, onclick: () => askToChange(action, member)}, action)];
 }
 

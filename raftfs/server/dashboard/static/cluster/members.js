@@ -55,14 +55,19 @@ function memberRow(member, witness, open) {
       make("span", {class: `health ${severity}`}, text), diskUsage(member)),
     make("dl", {}, definition("Term", formatOrUnknown(member.term, formatCount)),
       definition("Applied index", formatOrUnknown(member.applied_index, formatCount)),
-      definition("Lag", formatOrUnknown(member.lag, formatCount)), definition("To replicate", formatOrUnknown(member.missing_bytes, formatBytes)),
+      definition("Lag", formatOrUnknown(member.lag, formatCount)), definition("To replicate", formatOrUnknown(underReplicatedBytes(member), formatBytes)),
       witness ? witnessFigures(witness).map(pair => definition(...pair)) : null));
+}
+
+/** Return the bytes that a member lacks, or null. New chunks that it has not checked yet do not count. */
+export function underReplicatedBytes(member) {
+  return member.missing_bytes === null ? null : member.missing_bytes - (member.unchecked_bytes ?? 0);
 }
 
 /** Describe the under-replicated data. The replicas on an unreachable member are unknown. */
 function underReplicatedText(members) {
   const silent = members.filter(member => member.missing_bytes === null).map(member => member.id);
-  const missing = members.reduce((sum, member) => sum + (member.missing_bytes ?? 0), 0);
+  const missing = members.reduce((sum, member) => sum + (underReplicatedBytes(member) ?? 0), 0);
   return `${formatBytes(missing)} under-replicated${silent.length ? `; replicas on ${silent.join(", ")}: unknown` : ""}`;
 }
 
