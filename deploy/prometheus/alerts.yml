@@ -25,13 +25,15 @@ groups:
           summary: Cluster {{ $labels.cluster }} has lost quorum
           description: Only stale reads are served. Restart or reconnect members until a majority is available.
 
+      # Service discovery drops the targets of deleted hosts, so a cluster is remembered for a day. The Helm chart knows
+      # its cluster's name, and replaces this expression with one that needs no memory.
       - alert: RaftfsNoNodeAnswers
-        expr: sum by (cluster) (up{job="raftfs-nodes"}) == 0
+        expr: count by (cluster) (count_over_time(up{job="raftfs-nodes"}[1d])) unless on (cluster) up{job="raftfs-nodes"} == 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape any node of cluster {{ $labels.cluster }}
-          description: All nodes are down or unreachable from Prometheus.
+          description: All nodes are down, deleted, or unreachable from Prometheus.
 
       - alert: RaftfsNodeDown
         expr: up{job="raftfs-nodes"} == 0

@@ -10,9 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import shutil
 import ssl
-import subprocess
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -28,8 +26,8 @@ from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.server.node import Node
 from raftfs.server.state.commands import SetPlacement
+from tests.support.alert_rules import ALERTS_FILE, check_outage_alert, promtool
 from tests.support.clusters import SMALL_RESERVE_BYTES
-from tests.support.host_resources import skip_unsupported
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
@@ -103,11 +101,8 @@ def test_rules_match_the_jobs_and_labels_of_the_scrape_configuration() -> None:
 # --- with promtool ---------------------------------------------------------------------------------------------------
 
 
-def promtool(*words: object) -> subprocess.CompletedProcess[str]:
-    program = shutil.which("promtool")
-    if program is None:
-        skip_unsupported("what Prometheus says of the rules; promtool (Debian's package prometheus) is not here")
-    return subprocess.run([program, *map(str, words)], capture_output=True, text=True, timeout=300, check=False)
+def test_outage_alert_lasts_while_the_targets_are_gone(tmp_path: Path) -> None:
+    check_outage_alert(tmp_path, yaml.safe_load(ALERTS_FILE.read_text()), "files", gone_minutes=1400)
 
 
 def test_promtool_accepts_the_rules_and_the_scrape_configuration() -> None:

@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 from urllib.parse import urlsplit
 
 import pytest
@@ -23,6 +24,7 @@ from raftfs_cli.commands.admin import kubernetes
 from raftfs_cli.commands.servers import node_and_frontend, s3, webdav
 from raftfs_cli.kubernetes.secrets import build_secrets
 from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
+from tests.support.alert_rules import ALERTS_FILE, check_outage_alert
 from tests.support.helm import CHART, REQUIRED, Objects, helm, render
 from tests.support.repository import ROOT
 
@@ -247,8 +249,19 @@ def test_workers_follow_the_setting_or_the_limits_or_the_requests(rendered: dict
 
 
 def test_alerts_are_those_of_the_repository(rendered: dict[str, Objects]) -> None:
-    alerts = yaml.safe_load((ROOT / "deploy/prometheus/alerts.yml").read_text())
+    alerts = yaml.safe_load(ALERTS_FILE.read_text())
+    (outage,) = (rule for rule in alerts["groups"][0]["rules"] if rule["alert"] == "RaftfsNoNodeAnswers")
+    outage["expr"] = ANY
     assert rendered["everything"]["PrometheusRule", "files-raftfs"]["spec"] == alerts
+    assert (ROOT / "deploy/helm/raftfs/files/alerts.yml").read_text() == ALERTS_FILE.read_text()
+
+
+def test_outage_alert_lasts_while_the_pods_are_gone(rendered: dict[str, Objects], tmp_path: Path) -> None:
+    objects = rendered["everything"]
+    monitor = next(found for (kind, _), found in objects.items() if kind == "PodMonitor")
+    relabelings = monitor["spec"]["podMetricsEndpoints"][0]["relabelings"]
+    (cluster,) = (one["replacement"] for one in relabelings if one["targetLabel"] == "cluster")
+    check_outage_alert(tmp_path, objects["PrometheusRule", "files-raftfs"]["spec"], cluster, gone_minutes=3000)
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,20 @@
 {{- if .Values.prometheus.enabled }}
 {{- $name := include "raftfs.name" . }}
+{{- $cluster := printf "%s/%s" .Release.Namespace $name }}
+{{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- /* A deleted or unscheduled pod has no `up` series. One rule covers both cases, so that the alert never resolves between them. */}}
+{{- $up := printf "up{job=\"raftfs-nodes\",cluster=%q}" $cluster }}
+{{- range (first $alerts.groups).rules }}
+{{- if eq .alert "RaftfsNoNodeAnswers" }}
+{{- $_ := set . "expr" (printf "sum by (cluster) (%s) == 0 or sum by (cluster) (absent(%s))" $up $up) }}
+{{- end }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   {{- include "raftfs.metadata" (list . "alerts" (dict "name" $name "labels" .Values.prometheus.labels)) | nindent 2 }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+  {{- toYaml $alerts | nindent 2 }}
 {{- range $kind, $job := dict "members" "raftfs-nodes" "frontend" "raftfs-frontends" "s3" "raftfs-gateways" "webdav" "raftfs-gateways" }}
 {{- $isMembers := eq $kind "members" }}
 {{- $values := get $.Values $kind }}
@@ -36,7 +45,7 @@ spec:
       # The alerts depend on these labels.
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
-        - {action: replace, targetLabel: cluster, replacement: {{ $.Release.Namespace }}/{{ $name }}}
+        - {action: replace, targetLabel: cluster, replacement: {{ $cluster }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
 {{- end }}
