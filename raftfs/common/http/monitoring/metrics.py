@@ -10,11 +10,12 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from raftfs.common.http.monitoring.counter_table import CounterTable, Row
+from raftfs.common.http.monitoring.process_metrics import ProcessMetrics
 from raftfs.common.http.monitoring.traffic import TrafficCounters
 from raftfs.common.http.monitoring.worker_metrics import collect_workers
 from raftfs.common.http.response import Response
@@ -44,7 +45,7 @@ class HttpMetrics(Collector):
         self._latencies: dict[tuple[str, str, int], Row] = {}  # route, method, status → count per bucket, then the sum
         self._body_bytes: dict[str, Row] = {}  # route → bytes received, bytes sent
         if self._worker is None:
-            ProcessCollector(registry=self.registry)
+            ProcessMetrics(registry=self.registry)
         self.registry.register(self)
 
     def observe(self, route: str, method: str, status: int, seconds: float, bytes_in: int, bytes_out: int) -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from prometheus_client import ProcessCollector
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from raftfs.common.http.monitoring.process_metrics import ProcessMetrics
 from raftfs.common.workers import Gauge, WorkerGroup
 
 _AGGREGATES: dict[str, Callable[[list[float]], float]] = {
@@ -37,5 +37,5 @@ def collect_workers(group: WorkerGroup, cpu_s: float) -> Iterable[Metric]:
 
 def _collect_process(pid: int) -> Iterable[Metric]:
     with suppress(OSError, IndexError, UnboundLocalError):  # the last two if the process exits while it is read
-        return ProcessCollector(pid=lambda: pid, registry=None).collect()
+        return ProcessMetrics(pid=lambda: pid, registry=None).collect()
     return []
