@@ -24,12 +24,6 @@ _UNVERIFIED_PAGES: Final = ProblemTemplate(
     "page_verification",
     "run it on another build of Python, such as that of your distribution; its log names the cause",
 )
-_UNCONFIRMED_ENCRYPTION: Final = ProblemTemplate(
-    "warning",
-    "encryption",
-    "replace the member with one on an encrypted disk, or run `raftfs cluster settings encrypted_storage=0`. If a "
-    "cloud provider, the drive or ZFS encrypts the disk, verify that there: the node cannot see it",
-)
 _SLOW_FSYNC: Final = ProblemTemplate(
     "warning",
     "fsync",
@@ -53,10 +47,6 @@ def find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
     yield from find_disk_problems(probe, report)
     if report.permission_problem:
         yield _UNREADABLE_CHUNK.make_problem(probe.id, report.permission_problem)
-    if report.encryption_problem:
-        yield _UNCONFIRMED_ENCRYPTION.make_problem(
-            probe.id, f"cannot confirm the setting encrypted_storage=1: {report.encryption_problem}"
-        )
     if report.verifies_pages is False:
         yield _UNVERIFIED_PAGES.make_problem(
             probe.id, "runs without page verification, so it may serve a corrupt database page until the next scrub"

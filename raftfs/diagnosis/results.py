@@ -71,6 +71,16 @@ class Diagnosis:
         reports = (view.status.witness for view in self.probes if view.status is not None)
         return next((one for one in reports if one is not None and one.free_bytes is not None), None)
 
+    @property
+    def notes(self) -> list[str]:
+        """What only an operator can verify. A correct installation can have notes, so they are not findings."""
+        return [
+            f"{probe.id} cannot confirm the setting encrypted_storage=1: {probe.report.encryption_problem}. If a cloud "
+            "provider, the drive or ZFS encrypts the disk, verify that there; otherwise the data is not encrypted"
+            for probe in self.probes
+            if probe.report is not None and probe.report.encryption_problem
+        ]
+
     def as_json(self) -> dict[str, Any]:
         members = [
             {
@@ -88,6 +98,7 @@ class Diagnosis:
             "cluster_id": self.cluster_id,
             "ok": not findings,
             "findings": findings,
+            "notes": self.notes,
             "members": members,
             "usage": [one.model_dump() for one in self.usage],
             "usage_unknown": self.usage_unknown,

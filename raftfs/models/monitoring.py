@@ -33,10 +33,12 @@ class HealthFinding(_Response):
 
 
 class HealthReport(_Response):
-    """The problems that the member ``node`` has found, most severe first. A healthy cluster has none."""
+    """The problems that the member ``node`` has found, most severe first. A healthy cluster has none. ``notes``
+    name what only an operator can verify."""
 
     node: str
     findings: list[HealthFinding]
+    notes: list[str] = []
 
 
 class DiskUse(_Response):

@@ -52,6 +52,7 @@ def doctor(
         *_diagnosis_lines(found),
         *_transfer_lines(transfers),
         _usage_line(found),
+        *(f"note: {note}" for note in found.notes),
         *(f"not replicated: {line}" for line in not_replicated),
     )
     if found.findings:

@@ -57,7 +57,8 @@ class DoctorRoute(RouteGroup):
         require_role("admin", ROOT)
         queries = _NodeQueries(self.service, self._forwarder, request)
         found = await diagnose_cluster(queries, repeat_s=request.remaining_s() / 2)
-        return json_response({"node": self.service.cluster.node_id, "findings": list(map(asdict, found.findings))})
+        findings = [asdict(finding) for finding in found.findings]
+        return json_response({"node": self.service.cluster.node_id, "findings": findings, "notes": found.notes})
 
 
 def _describe_failure(error: BaseException) -> str:

@@ -103,10 +103,11 @@ def get_json(endpoint: Endpoint, target: str) -> Any:
     return urllib3.request("GET", options.endpoints[0] + target, headers=headers, timeout=60).json()
 
 
-def test_doctor_reports_a_node_that_cannot_confirm_the_declaration(endpoint: Endpoint) -> None:
+def test_doctor_only_notes_a_node_that_cannot_confirm_the_declaration(endpoint: Endpoint) -> None:
     def reported() -> list[str]:
-        findings = get_json(endpoint, "/v1/cluster/doctor")["findings"]
-        return [one["where"] for one in findings if one["about"] == "encryption"]
+        report = get_json(endpoint, "/v1/cluster/doctor")
+        assert not [one for one in report["findings"] if "encrypted_storage" in one["what"]]
+        return [note.partition(" cannot confirm")[0] for note in report["notes"]]
 
     data_dir = Path(get_json(endpoint, "/v1/cluster")["node"]["data_dir"])
     is_encrypted = find_encryption_problem(data_dir) is None  # as on many laptops

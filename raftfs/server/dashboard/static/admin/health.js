@@ -14,10 +14,11 @@ const findingRow = finding => make("li", {},
   make("p", {class: "soft"}, "Fix: ", withCode(finding.do)));
 
 export const healthPage = new LivePage("Health", async () => {
-  const {node, findings} = await fetchNow("v1/cluster/doctor", CHECK_TIMEOUT_S);
+  const {node, findings, notes = []} = await fetchNow("v1/cluster/doctor", CHECK_TIMEOUT_S);
   return panel("Health", make("button", {onclick: healthPage.open}, "Check again"),
     findings.length ? make("ul", {class: "findings"}, findings.map(findingRow))
       : emptyState("done", "No problems found", "All members respond, and all checks have passed."),
+    ...notes.map(text => note(`Note: ${text}.`)),
     note(`Checked by ${node} at ${formatTime(Date.now())}, with the checks of `, make("code", {}, "raftfs doctor"),
       ". Only the command also tests uploads and downloads."));
 }, {waiting: "Checking all members…", intervalMs: CHECK_INTERVAL_MS});
