@@ -58,10 +58,13 @@ def serve(
     ``supervisor`` instead of systemd."""
     import uvloop
 
+    from raftfs.common.net.loop_errors import log_loop_error
+
     process_tuning.raise_open_file_limit()
     process_tuning.tune_malloc()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            runner.get_loop().set_exception_handler(log_loop_error)
             runner.run(_run_until_signal(server, end, exit_with_stdin, supervisor))
     except (RaftfsError, OSError):
         raise

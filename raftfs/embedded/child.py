@@ -20,6 +20,7 @@ from typing import BinaryIO, Final, NoReturn
 import uvloop
 
 from raftfs.common import process_tuning
+from raftfs.common.net.loop_errors import log_loop_error
 from raftfs.config import NodeConfig
 from raftfs.embedded import messages
 from raftfs.errors import RaftfsError
@@ -94,6 +95,7 @@ def main() -> NoReturn:
         process_tuning.raise_open_file_limit()
         process_tuning.tune_malloc()
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner, suppress(asyncio.CancelledError):
+            runner.get_loop().set_exception_handler(log_loop_error)
             runner.run(_serve(start, commands, requests, events))
     except Exception as error:
         if not isinstance(error, RaftfsError | OSError):

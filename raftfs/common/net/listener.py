@@ -140,6 +140,8 @@ class TlsListener:
             self._record_rejection(address, "the TLS handshake timed out")
         except ssl.SSLError as error:
             self._record_rejection(address, error.reason or str(error))
+        except ConnectionError:  # a healthy client does that if it cancels a request, or exits
+            self._record_rejection(address, "the client closed it during the TLS handshake", logging.INFO)
         except OSError as error:
             self._record_rejection(address, error.strerror or str(error) or type(error).__name__)
 
@@ -175,18 +177,20 @@ class TlsListener:
                 conn.close()
         return not must_close
 
-    def _record_rejection(self, address: str, reason: str) -> None:
-        """Count a rejected connection. Warn only once a minute per address and reason, because clients retry."""
+    def _record_rejection(self, address: str, reason: str, level: int = logging.WARNING) -> None:
+        """Count a rejected connection. Log only once a minute per address and reason, because clients retry."""
         self.rejected_count += 1
         now_s = asyncio.get_running_loop().time()
-        level = logging.WARNING
+        expiry = describe_expiry(self._tls)  # most clients then close the connection without saying why
+        if expiry:
+            level = logging.WARNING
         if now_s - self._last_logged_s.get((address, reason), float("-inf")) < _LOG_INTERVAL_S:
             level = logging.DEBUG
         else:
             while len(self._last_logged_s) >= TLS_REFUSALS_LOGGED_MAX:
                 del self._last_logged_s[next(iter(self._last_logged_s))]
             self._last_logged_s[(address, reason)] = now_s
-        if expiry := describe_expiry(self._tls):  # most clients close the connection without saying why
+        if expiry:
             reason = f"{reason}; {expiry}: renew it"
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 

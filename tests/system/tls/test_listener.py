@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import select
 import shutil
 import socket
 import ssl
@@ -13,9 +14,12 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from raftfs.common.net.listener import TlsListener
+from raftfs.common.net.loop_errors import log_loop_error
 from raftfs.common.net.tls import LoadedContexts, server_context
+from tests.support.polling import until
 from tests.system.tls.invalid_certificates import unverified_context, valid_certificate
 from tests.system.tls.server import running_server, server_credentials
 
@@ -24,7 +28,6 @@ WAIT_S_MAX = 60.0
 
 class Echo(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
         self.transport = transport
 
     def data_received(self, data: bytes) -> None:
@@ -229,3 +232,41 @@ async def test_plain_text_request_gets_a_tls_required_error(tmp_path: Path, meth
         else:
             assert json.loads(content)["detail"] == "This port requires TLS: the URL must begin with https://"
         writer.close()
+
+
+async def test_client_that_leaves_during_the_handshake_causes_no_warning(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "raftfs.common.net.listener")
+    async with running_listener(tmp_path, handshake_s=WAIT_S_MAX) as (listener, port):
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            client.sendall(PARTIAL_HANDSHAKES["half a record"])
+        await until(lambda: listener.rejected_count == 1)
+    assert [record.levelname for record in caplog.records if "rejected" in record.message] == ["INFO"]
+
+
+async def test_connection_attempt_that_is_cancelled_as_its_handshake_ends_logs_no_error(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def cancel_attempts(port: int) -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(log_loop_error)
+        for iterations in range(1, 5):
+            sock = socket.create_connection(("127.0.0.1", port))
+            descriptor = sock.fileno()
+            attempt = loop.create_task(
+                loop.create_connection(Echo, sock=sock, ssl=unverified_context(), server_hostname="")
+            )
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            select.select([descriptor], [], [], 0.2)  # a busy loop, so that the server's response is already there
+            attempt.cancel()
+            await asyncio.wait([attempt])
+            if not attempt.cancelled():
+                attempt.result()[0].abort()
+        loop.call_exception_handler({"message": "a bug", "exception": RuntimeError()})
+
+    async with running_listener(tmp_path) as (_, port):
+        await asyncio.to_thread(uvloop.run, cancel_attempts(port))
+        assert await echo_succeeds(port)
+    assert [record.message for record in caplog.records if record.levelname == "ERROR"] == ["a bug"]
