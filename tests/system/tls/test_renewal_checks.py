@@ -135,6 +135,12 @@ def test_doctor_checks_frontends_and_gateways(tmp_path):
         for server in servers:
             install(server, end_days=2)
         wait_until("the warnings", lambda: only_reports("expires in 2.0 days"))
+        install("s3", end_days=-1)
+        cluster.kill("s3")
+        cluster.start("s3", wait=False)
+        wait_until(
+            "the expiry", lambda: "has expired" in dict(asyncio.run(find_problems())).get(cluster.url_of("s3"), "")
+        )
 
 
 def test_expiry_includes_only_the_issuing_ca(tmp_path):
