@@ -10,12 +10,13 @@ from pathlib import Path
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, Grant, TokenCreate, encode
+from raftfs.server.state.context import CommandContext
 
 ROUNDS, ENTRIES, PUTS_PER_ENTRY, PUT_BYTES = 15, 50, 16, 4096
 
 
 class WithoutAuthors(StateMachine):
-    def _record_authors(self, envelope: Envelope, before: int) -> None:
+    def _record_authors(self, context: CommandContext, before: int) -> None:
         pass
 
 

@@ -74,14 +74,14 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     (
         "server/state/machine.py",
         "    def _rejection_result(self",
-        "    def _stamp(self, command):\n"
+        "    def _stamp(self, context, command):\n"
         "        self._db.execute('INSERT INTO stamp VALUES (?, ?)', (command.path, self._meta.clock_ms))\n"
         "        return Result(Code.OK, self._meta.revision)\n"
         "\n"
-        "    def _make_directory(self, command):\n"
-        "        made = self._tree.make_directory(command)\n"
+        "    def _make_directory(self, context, command):\n"
+        "        made = self._tree.make_directory(context, command)\n"
         "        if command.label:\n"
-        "            self._tree.set_metadata(c.SetMetadata(command.path, {'label': command.label}))\n"
+        "            self._tree.set_metadata(context, c.SetMetadata(command.path, {'label': command.label}))\n"
         "        return made\n"
         "\n"
         "    def _rejection_result(self",

@@ -7,11 +7,12 @@ from functools import partial
 from typing import Any, Protocol, TypeAlias
 
 from raftfs.server.state.commands import Result
+from raftfs.server.state.context import CommandContext
 
-Handler: TypeAlias = Callable[[Any], Result]
+Handler: TypeAlias = Callable[[CommandContext, Any], Result]
 """Applies a command. It raises Rejected only before its first write."""
 
-Check: TypeAlias = Callable[[Handler, Any], Result]
+Check: TypeAlias = Callable[[Handler, CommandContext, Any], Result]
 """Applies a command by calling the given handler. Since that writes, a check may reject only before the call."""
 
 

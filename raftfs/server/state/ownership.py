@@ -53,6 +53,7 @@ from raftfs.server.state.commands import (
     TokenCreate,
     TokenRevoke,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.locking.file_lock_keys import file_lock_key, parse_file_lock_key
 from raftfs.server.state.locking.leases import Leases, find_lease
@@ -110,7 +111,7 @@ class OwnershipGuard:
         self._db, self._meta, self._leases = db, meta, leases
 
     def checks(self) -> dict[type, Check]:
-        guards: dict[type, Callable[[Any, Handler], Result]] = {
+        guards: dict[type, Callable[[CommandContext, Any, Handler], Result]] = {
             LeaseAcquire: self._guard_lease_acquire,
             LeaseRenew: self._guard_lease_change,
             LeaseRelease: self._guard_lease_change,
@@ -129,60 +130,70 @@ class OwnershipGuard:
         }
         return {kind: partial(self._apply_with_guard, guard) for kind, guard in guards.items()}
 
-    def _apply_with_guard(self, guard: Callable[[Any, Handler], Result], handler: Handler, command: object) -> Result:
-        return guard(command, handler) if self._meta.format >= Since.OWNERS else handler(command)
+    def _apply_with_guard(
+        self,
+        guard: Callable[[CommandContext, Any, Handler], Result],
+        handler: Handler,
+        context: CommandContext,
+        command: object,
+    ) -> Result:
+        return guard(context, command, handler) if self._meta.format >= Since.OWNERS else handler(context, command)
 
     # Leases and locks
 
-    def _guard_lease_acquire(self, command: LeaseAcquire, handler: Handler) -> Result:
+    def _guard_lease_acquire(self, context: CommandContext, command: LeaseAcquire, handler: Handler) -> Result:
         # In every guard, the checks precede the handler, and only recording the owner follows it.
-        if self._is_caller_limited() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
-            self._enforce_fair_share("lease", self._meta.rules.leases_max)
-        result = handler(command)
+        if self._is_caller_limited(context) and find_lease(self._db, command.name, self._meta.clock_ms) is None:
+            self._enforce_fair_share(context, "lease", self._meta.rules.leases_max)
+        result = handler(context, command)
         assert result.lease is not None, "the handler returns the new lease"
-        self._record_owner("lease", result.lease.token)
+        self._record_owner(context, "lease", result.lease.token)
         return result
 
-    def _guard_lease_change(self, command: LeaseRenew | LeaseRelease, handler: Handler) -> Result:
+    def _guard_lease_change(
+        self, context: CommandContext, command: LeaseRenew | LeaseRelease, handler: Handler
+    ) -> Result:
         """Renew or release a lease if the caller may change its locks, which end with it. A renewal is checked too,
         because it can shorten the lease."""
         found = find_lease(self._db, command.name, self._meta.clock_ms)
         if found is not None and command.token in (None, found.token):
-            self._check_lock_access(found.token)
-        return handler(command)
+            self._check_lock_access(context, found.token)
+        return handler(context, command)
 
-    def _guard_lock_set(self, command: SetFileLock, handler: Handler) -> Result:
-        self._check_file_lock_access(command)
+    def _guard_lock_set(self, context: CommandContext, command: SetFileLock, handler: Handler) -> Result:
+        self._check_file_lock_access(context, command)
         for number in (command.owner, command.start, command.stop):
             check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
-        if self._is_caller_limited() and (command.kind != "none" or self._unlock_splits_a_lock(command)):
-            self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
-        return handler(command)
+        if self._is_caller_limited(context) and (command.kind != "none" or self._unlock_splits_a_lock(command)):
+            self._enforce_fair_share(context, "lock", self._meta.rules.leases_max, command.lease.token)
+        return handler(context, command)
 
-    def _guard_delegate(self, command: Delegate, handler: Handler) -> Result:
-        self._check_file_lock_access(command)
-        if self._is_caller_limited():
-            self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
-        return handler(command)
+    def _guard_delegate(self, context: CommandContext, command: Delegate, handler: Handler) -> Result:
+        self._check_file_lock_access(context, command)
+        if self._is_caller_limited(context):
+            self._enforce_fair_share(context, "lock", self._meta.rules.leases_max, command.lease.token)
+        return handler(context, command)
 
-    def _guard_delegation_return(self, command: ReturnDelegation, handler: Handler) -> Result:
+    def _guard_delegation_return(self, context: CommandContext, command: ReturnDelegation, handler: Handler) -> Result:
         """Return a delegation if the caller may change the file's locks. The locks that it reports were already granted
         locally, so they may exceed the caller's fair share by a quarter of the limit on locks."""
-        self._check_file_lock_access(command)
-        if command.locks and self._is_caller_limited():
+        self._check_file_lock_access(context, command)
+        if command.locks and self._is_caller_limited(context):
             limit = self._meta.rules.leases_max
-            self._enforce_fair_share("lock", limit + limit // 2 - len(command.locks), command.lease.token)
-        return handler(command)
+            self._enforce_fair_share(context, "lock", limit + limit // 2 - len(command.locks), command.lease.token)
+        return handler(context, command)
 
-    def _check_file_lock_access(self, command: SetFileLock | Delegate | ReturnDelegation) -> None:
+    def _check_file_lock_access(
+        self, context: CommandContext, command: SetFileLock | Delegate | ReturnDelegation
+    ) -> None:
         lease = self._leases.check(command.lease)
-        self._check_lock_access(lease.token, file_lock_key(command.path, command.inode))
+        self._check_lock_access(context, lease.token, file_lock_key(command.path, command.inode))
 
-    def _check_lock_access(self, lease: int, key: str | None = None) -> None:
+    def _check_lock_access(self, context: CommandContext, lease: int, key: str | None = None) -> None:
         """Reject the command unless the caller owns the lease or may write to all files that the lease has locked. With
         ``key`` (see ``file_lock_keys``), check only that file."""
         owner = self._find_owner_token("lease", lease)
-        if not self._meta.token or owner == self._meta.token or self._is_session_of_owner("lease", lease):
+        if not context.token or owner == context.token or self._is_session_of_owner(context, "lease", lease):
             return
         # A lease without an owner may be the caller's, so only its write locks are protected.
         rows = self._db.execute(
@@ -196,7 +207,7 @@ class OwnershipGuard:
             needed.remove("")
             if owner is not None:
                 needed |= {grant.prefix for grant in load_token_grants(self._db, owner)} if owner else {paths.ROOT}
-        grants = load_token_grants(self._db, self._meta.token)
+        grants = load_token_grants(self._db, context.token)
         if not all(permissions.allows(grants, "writer", path) for path in needed):
             raise Rejected(
                 Code.FORBIDDEN,
@@ -220,49 +231,53 @@ class OwnershipGuard:
 
     # Shares, tokens, quotas and snapshots
 
-    def _guard_share_create(self, command: ShareCreate | SetBucketPolicy, handler: Handler) -> Result:
+    def _guard_share_create(
+        self, context: CommandContext, command: ShareCreate | SetBucketPolicy, handler: Handler
+    ) -> Result:
         """Create a share within the caller's fair share of the limit, and record its owner. The fair share also applies
         to administrators, but not if access control is off, in which case the command names no creator."""
         if isinstance(command, SetBucketPolicy) and command.policy is None:
-            return handler(command)
-        if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
-            self._enforce_fair_share("share", self._meta.rules.shares_max)
-        result = handler(command)
+            return handler(context, command)
+        if (context.token or command.creator) and find_share(self._db, name=command.name) is None:
+            self._enforce_fair_share(context, "share", self._meta.rules.shares_max)
+        result = handler(context, command)
         if result.code is Code.CREATED and (share := find_share(self._db, name=command.name)) is not None:
-            self._record_owner("share", share.id)
+            self._record_owner(context, "share", share.id)
         return result
 
-    def _guard_token_create(self, command: TokenCreate, handler: Handler) -> Result:
+    def _guard_token_create(self, context: CommandContext, command: TokenCreate, handler: Handler) -> Result:
         # Replacing a token revokes it, so it needs the same permission.
         if command.replace:
-            self._check_revocation(command.name)
-        return self.create_within_token_share(command.name, partial(handler, command))
+            self._check_revocation(context, command.name)
+        return self.create_within_token_share(context, command.name, partial(handler, context, command))
 
-    def _guard_dependent_key_create(self, command: CreateDependentKey, handler: Handler) -> Result:
+    def _guard_dependent_key_create(
+        self, context: CommandContext, command: CreateDependentKey, handler: Handler
+    ) -> Result:
         if command.is_temporary:  # these have a limit of their own
-            return handler(command)
-        return self.create_within_token_share(command.name, partial(handler, command))
+            return handler(context, command)
+        return self.create_within_token_share(context, command.name, partial(handler, context, command))
 
-    def create_within_token_share(self, name: str, create: Callable[[], Result]) -> Result:
+    def create_within_token_share(self, context: CommandContext, name: str, create: Callable[[], Result]) -> Result:
         """Create an ordinary token within the caller's fair share of the limit, and record its owner."""
-        self._reject_personal_key("tokens")
-        is_limited = self._is_caller_limited()
+        self._reject_personal_key(context, "tokens")
+        is_limited = self._is_caller_limited(context)
         if is_limited and find_token(self._db, name=name) is None:
-            self._enforce_fair_share("token", self._meta.rules.tokens_max)
+            self._enforce_fair_share(context, "token", self._meta.rules.tokens_max)
         result = create()
         if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=name)):
-            self._record_owner("token", token.id)
+            self._record_owner(context, "token", token.id)
         return result
 
-    def _guard_token_revoke(self, command: TokenRevoke, handler: Handler) -> Result:
+    def _guard_token_revoke(self, context: CommandContext, command: TokenRevoke, handler: Handler) -> Result:
         found = find_token(self._db, name=command.name)
-        if found is None or not may_revoke_as_owner(load_token(self._db, self._meta.token), found):
-            self._check_revocation(command.name)
+        if found is None or not may_revoke_as_owner(load_token(self._db, context.token), found):
+            self._check_revocation(context, command.name)
         if not command.descendants:
-            return handler(command)
-        grants = load_caller_grants(self._db, self._meta)  # the caller may be about to revoke itself
+            return handler(context, command)
+        grants = load_caller_grants(self._db, context.token)  # the caller may be about to revoke itself
         try:
-            result = handler(replace(command, shares=True))
+            result = handler(context, replace(command, shares=True))
         except Rejected:  # the token was revoked earlier
             if not revoke_descendants(self._db, command.name, grants):
                 raise
@@ -270,59 +285,61 @@ class OwnershipGuard:
         revoke_descendants(self._db, command.name, grants)
         return result
 
-    def _guard_binding_set(self, command: SetBinding, handler: Handler) -> Result:
-        self._reject_personal_key("bindings")
-        return handler(command)
+    def _guard_binding_set(self, context: CommandContext, command: SetBinding, handler: Handler) -> Result:
+        self._reject_personal_key(context, "bindings")
+        return handler(context, command)
 
-    def _reject_personal_key(self, what: str) -> None:
-        caller = load_token(self._db, self._meta.token)
+    def _reject_personal_key(self, context: CommandContext, what: str) -> None:
+        caller = load_token(self._db, context.token)
         if caller is not None and caller.person is not None and not caller.is_session:
             raise Rejected(Code.FORBIDDEN, f"a personal key cannot create {what}: sign in, or use an ordinary token")
 
-    def _check_revocation(self, name: str) -> None:
+    def _check_revocation(self, context: CommandContext, name: str) -> None:
         """Check the permission to revoke a token. The leader cannot: the name may since have passed to another one."""
         if (found := find_token(self._db, name=name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
-            if not all(token_has_role(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
+            if not all(token_has_role(self._db, context.token, "admin", prefix) for prefix in prefixes):
                 raise Rejected(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
 
-    def _guard_quota_set(self, command: SetQuota, handler: Handler) -> Result:
+    def _guard_quota_set(self, context: CommandContext, command: SetQuota, handler: Handler) -> Result:
         found = namespace.find(self._db, command.path)
         if found is None or (command.files, command.bytes) == (None, None):
-            return handler(command)
+            return handler(context, command)
         is_new = self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone() is None
-        if is_new and self._is_caller_limited():
-            self._enforce_fair_share("quota", self._meta.rules.quotas_max)
-        result = handler(command)
+        if is_new and self._is_caller_limited(context):
+            self._enforce_fair_share(context, "quota", self._meta.rules.quotas_max)
+        result = handler(context, command)
         if is_new:
-            self._record_owner("quota", found.inode)
+            self._record_owner(context, "quota", found.inode)
         return result
 
-    def _guard_snapshot_change(self, command: SnapshotCreate | SnapshotDelete, handler: Handler) -> Result:
+    def _guard_snapshot_change(
+        self, context: CommandContext, command: SnapshotCreate | SnapshotDelete, handler: Handler
+    ) -> Result:
         """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
         token that may only read the whole tree (such as a backup job's) may not change other tokens' snapshots."""
-        if self._is_caller_limited():
+        if self._is_caller_limited(context):
             if isinstance(command, SnapshotCreate) and command.locked:
                 raise Rejected(Code.FORBIDDEN, "locking a snapshot requires admin:/")
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
-                    self._enforce_fair_share("snapshot", self._meta.rules.snapshots_max)
+                    self._enforce_fair_share(context, "snapshot", self._meta.rules.snapshots_max)
             elif self._find_owner_token("snapshot", command.name) not in (
                 None,
-                self._meta.token,
-            ) and not self._is_session_of_owner("snapshot", command.name):
+                context.token,
+            ) and not self._is_session_of_owner(context, "snapshot", command.name):
                 raise Rejected(
                     Code.FORBIDDEN, f"another client created snapshot {command.name!r}: changing it requires admin:/"
                 )
-        result = handler(command)
+        result = handler(context, command)
         if result.code is Code.CREATED:
-            self._record_owner("snapshot", command.name)
+            self._record_owner(context, "snapshot", command.name)
         return result
 
     # The owner table
 
-    def _is_caller_limited(self) -> bool:
-        return not token_has_role(self._db, self._meta.token, "admin", paths.ROOT)
+    def _is_caller_limited(self, context: CommandContext) -> bool:
+        return not token_has_role(self._db, context.token, "admin", paths.ROOT)
 
     def _find_owner_token(self, kind: str, key: int | str) -> int | None:
         row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
@@ -332,33 +349,37 @@ class OwnershipGuard:
         row = self._db.execute("SELECT account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
-    def _is_session_of_owner(self, kind: str, key: int | str) -> bool:
+    def _is_session_of_owner(self, context: CommandContext, kind: str, key: int | str) -> bool:
         """Return True if the caller is a session of the person who created the object, perhaps in an earlier one."""
-        caller = load_token(self._db, self._meta.token)
-        return caller is not None and caller.is_session and self._owning_account(kind, key) == self._caller_account()
+        caller = load_token(self._db, context.token)
+        return (
+            caller is not None
+            and caller.is_session
+            and self._owning_account(kind, key) == self._caller_account(context)
+        )
 
-    def _caller_account(self) -> int:
-        caller = load_token(self._db, self._meta.token)
+    def _caller_account(self, context: CommandContext) -> int:
+        caller = load_token(self._db, context.token)
         if caller is not None and caller.parent:
             caller = load_token(self._db, caller.parent)
         if caller is not None and caller.person is not None:
             return person_account(caller.person)
-        token = self._meta.token if caller is None else caller.id
+        token = context.token if caller is None else caller.id
         return self._owning_account("token", token) or token
 
-    def _record_owner(self, kind: str, key: int | str) -> None:
-        owner = self._meta.token
+    def _record_owner(self, context: CommandContext, kind: str, key: int | str) -> None:
+        owner = context.token
         if kind == "share" and (caller := load_token(self._db, owner)) is not None and caller.is_temporary:
             owner = caller.parent  # by whose name the share is listed and revoked
-        _store_owner(self._db, kind, key, owner, self._caller_account())
+        _store_owner(self._db, kind, key, owner, self._caller_account(context))
 
-    def _enforce_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
+    def _enforce_fair_share(self, context: CommandContext, kind: str, limit: int, lease: int | None = None) -> None:
         """Reject the command unless the caller's account has fewer objects of this kind than remain free under
         ``limit``. Locks and delegations count against the account of their ``lease``."""
         if 2 * self._count_object_rows(kind) < limit:
             return
         keys, owned, account = (
-            (_LIVE_KEYS_SQL[kind], kind, self._caller_account())
+            (_LIVE_KEYS_SQL[kind], kind, self._caller_account(context))
             if lease is None
             else (_LIVE_LOCKS_SQL, "lease", self._owning_account("lease", lease))
         )

@@ -26,6 +26,7 @@ from raftfs.server.state.commands import (
     ShareCreate,
     WrappedWrite,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Check, Handler
@@ -107,57 +108,57 @@ class PublicAccessGuard:
             SetBucketPolicy: self._set_policy,
         }
 
-    def _commit_file(self, handler: Handler, command: CommitFile) -> Result:
+    def _commit_file(self, handler: Handler, context: CommandContext, command: CommitFile) -> Result:
         if command.public or command.private:
-            self._check_file(command)
-        return handler(command)
+            self._check_file(context, command)
+        return handler(context, command)
 
-    def _commit_inner_file(self, handler: Handler, command: WrappedWrite) -> Result:
-        self._check_file(command.file)
-        return handler(command)
+    def _commit_inner_file(self, handler: Handler, context: CommandContext, command: WrappedWrite) -> Result:
+        self._check_file(context, command.file)
+        return handler(context, command)
 
-    def _copy(self, handler: Handler, command: Copy) -> Result:
+    def _copy(self, handler: Handler, context: CommandContext, command: Copy) -> Result:
         if command.public:
-            self._check_public_version(command.target)
-        return handler(command)
+            self._check_public_version(context, command.target)
+        return handler(context, command)
 
-    def _set_public(self, handler: Handler, command: SetPublic) -> Result:
+    def _set_public(self, handler: Handler, context: CommandContext, command: SetPublic) -> Result:
         if command.public:
-            self._check_public_version(command.path)
-        return handler(command)
+            self._check_public_version(context, command.path)
+        return handler(context, command)
 
-    def _create_share(self, handler: Handler, command: ShareCreate) -> Result:
+    def _create_share(self, handler: Handler, context: CommandContext, command: ShareCreate) -> Result:
         if command.digest is None and self._meta.format >= Since.PUBLIC_VERSIONS:
             block = self._restrictions(command.path).block
             if block.block_public_acls and _is_acl(command):
                 raise _blocked(command.path, "BlockPublicAcls")
             if block.block_public_policy and _is_part_of_policy(command):
                 raise _blocked(command.path, "BlockPublicPolicy")
-        return handler(command)
+        return handler(context, command)
 
-    def _set_policy(self, handler: Handler, command: SetBucketPolicy) -> Result:
+    def _set_policy(self, handler: Handler, context: CommandContext, command: SetBucketPolicy) -> Result:
         policy = command.policy
-        if policy is None or self._meta.format < Since.PUBLIC_VERSIONS or self._may_be_replicator():
-            return handler(command)
+        if policy is None or self._meta.format < Since.PUBLIC_VERSIONS or self._may_be_replicator(context):
+            return handler(context, command)
         is_public = bool(policy.readable or policy.listable or policy.writable)
         if is_public and self._restrictions(command.path).block.block_public_policy:
             raise _blocked(command.path, "BlockPublicPolicy")
         if policy.writable and not anonymous_writers.are_writes_allowed(self._db):
             raise Rejected(Code.FORBIDDEN, anonymous_writers.NOT_ALLOWED)
-        return handler(command)
+        return handler(context, command)
 
-    def _may_be_replicator(self) -> bool:
+    def _may_be_replicator(self, context: CommandContext) -> bool:
         """A replicator copies a policy after the bucket's configuration, even if the policy is the older of the two."""
-        return self._standby.is_read_only and token_has_role(self._db, self._meta.token, "admin", paths.ROOT)
+        return self._standby.is_read_only and token_has_role(self._db, context.token, "admin", paths.ROOT)
 
-    def _check_file(self, file: CommitFile) -> None:
+    def _check_file(self, context: CommandContext, file: CommitFile) -> None:
         if file.public:
-            self._check_public_version(file.path)
+            self._check_public_version(context, file.path)
         if file.private:
             self._check_not_shared(file.path)
 
-    def _check_public_version(self, path: str) -> None:
-        if self._tree.is_replicating or self._tree.is_restoring_backup or self._tree.is_importing:
+    def _check_public_version(self, context: CommandContext, path: str) -> None:
+        if context.is_replicating or context.is_restoring_backup or context.is_importing:
             return  # the version may predate the restrictions
         restrictions = self._restrictions(path)
         if restrictions.block.block_public_acls:

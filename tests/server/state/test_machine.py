@@ -41,6 +41,7 @@ from raftfs.server.state.commands import (
     UploadChunk,
     encode,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.tables.batch_insert import InsertBuffer
 from raftfs.server.state.tables.idempotency import load_stored_result
@@ -220,7 +221,7 @@ def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
     driver.put("/f", b"1")
     before, rows = driver.reader.applied_position(), driver.observable_state()
 
-    def bug(command: object) -> object:
+    def bug(context: CommandContext, command: object) -> object:
         raise ZeroDivisionError
 
     good = driver.machine._handlers[Remove]
@@ -242,9 +243,9 @@ def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
 def test_handler_that_writes_before_rejecting_raises_runtime_error(driver: Driver) -> None:
     make = driver.machine._handlers[MakeDirectory]
 
-    def wrong(command: Remove) -> object:
-        make(MakeDirectory("/half"))
-        return remove(command)
+    def wrong(context: CommandContext, command: Remove) -> object:
+        make(context, MakeDirectory("/half"))
+        return remove(context, command)
 
     remove = driver.machine._handlers[Remove]
     driver.machine._handlers[Remove] = wrong  # type: ignore[assignment]
@@ -276,7 +277,7 @@ def test_batching_of_commands_does_not_change_the_state(
         rows = machine._rows
         rows.prefetcher.expect_paths = lambda files: None  # type: ignore[method-assign]
         machine._tree._can_use_fast_create = lambda command: False  # type: ignore[method-assign]
-        machine._tree._try_remove_file_fast = lambda command: None  # type: ignore[method-assign]
+        machine._tree._try_remove_file_fast = lambda context, command: None  # type: ignore[method-assign]
         machine._idempotency.expect_keys = lambda keys: None  # type: ignore[method-assign]
 
         def add(table: str, row: Sequence[Any]) -> None:

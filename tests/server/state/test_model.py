@@ -37,6 +37,7 @@ from raftfs.server.state.commands import (
     UploadAbort,
     UploadCopy,
 )
+from raftfs.server.state.context import CommandContext
 from tests.server.state.reference_model.comparison import Comparison, open_with_small_prune_steps
 from tests.server.state.reference_model.random_histories import run_random_history
 from tests.support.stages import quick_first
@@ -71,9 +72,9 @@ class SqlBug:
     def __call__(self, machine: StateMachine) -> None:
         right = machine._handlers[self.command]
 
-        def wrong(command: Any) -> Result:
+        def wrong(context: CommandContext, command: Any) -> Result:
             self._run_sql(machine, self.before)
-            result = right(command)
+            result = right(context, command)
             if result.code < Code.NOT_FOUND:
                 self._run_sql(machine, self.after)
             return result
@@ -94,7 +95,9 @@ def ignore_idempotency_keys(machine: StateMachine) -> None:
 
 def ignore_preconditions(machine: StateMachine) -> None:
     right = machine._handlers[CommitFile]
-    machine._handlers[CommitFile] = lambda command: right(msgspec.structs.replace(command, if_match=None))
+    machine._handlers[CommitFile] = lambda context, command: right(
+        context, msgspec.structs.replace(command, if_match=None)
+    )
 
 
 def never_fork_shared_content(machine: StateMachine) -> None:

@@ -308,21 +308,21 @@ def skip_delegation_recall(service: Service) -> None:
 
 def ignore_delegations(machine: StateMachine) -> None:
     """Planted bug: the state machine grants locks on a file whose locks are delegated."""
-    override(owner_of_guarded_handler(machine, SetFileLock), _reject_if_delegated=lambda _: None)
+    override(owner_of_guarded_handler(machine, SetFileLock), _reject_if_delegated=lambda *_: None)
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
     """Planted bug: locks that were granted under a delegation are lost when the delegation is returned."""
     give_back = machine._handlers[ReturnDelegation]
-    machine._handlers[ReturnDelegation] = lambda command: give_back(
-        ReturnDelegation(command.path, command.lease, command.number, [])
+    machine._handlers[ReturnDelegation] = lambda context, command: give_back(
+        context, ReturnDelegation(command.path, command.lease, command.number, [])
     )
 
 
 def ignore_leases(machine: StateMachine) -> None:
     """Planted bug: a mount can still write after its lease has expired."""
     apply = machine._apply_envelope
-    override(machine, _apply_envelope=lambda envelope: apply(envelope and structs.replace(envelope, lease=None)))
+    override(machine, _apply_envelope=lambda one, progress: apply(one and structs.replace(one, lease=None), progress))
 
 
 def report_divergent_hashes(machine: StateMachine) -> None:

@@ -14,6 +14,7 @@ from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
 from raftfs.server.state.chunks.placement import load_placement
 from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, encode_placement
+from raftfs.server.state.context import CommandContext
 
 
 def _eviction_conditions_except(*omitted: Condition) -> tuple[Condition, ...]:
@@ -96,8 +97,8 @@ def accept_ownerless_slots(machine: StateMachine) -> None:
     """Planted bug: the state machine stores a placement table in which half of the slots have no owner."""
     placement: Any = machine._handlers[SetPlacement].__self__  # type: ignore[attr-defined]
 
-    def accept(command: SetPlacement) -> Result:
-        result: Result = placement.set(command)
+    def accept(context: CommandContext, command: SetPlacement) -> Result:
+        result: Result = placement.set(context, command)
         if result.code is Code.OK:
             table = load_placement(placement._db)
             slots = [row if number % 2 else [] for number, row in enumerate(table.slots)]

@@ -16,7 +16,9 @@ from raftfs.server.state.tables import namespace
 
 def ignore_rules_version(machine: StateMachine) -> None:
     right = machine._handlers[Expire]
-    machine._handlers[Expire] = lambda one: right(replace(one, version=lifecycle_version(machine._db, one.path)))
+    machine._handlers[Expire] = lambda context, one: right(
+        context, replace(one, version=lifecycle_version(machine._db, one.path))
+    )
 
 
 def ignore_revision(machine: StateMachine) -> None:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, SetReadHolds, TruncateContent
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.lifecycle.selection import Selection
 
 
@@ -19,7 +20,7 @@ def forget_locked_versions(machine: StateMachine) -> None:
 
 
 def let_any_token_bypass(machine: StateMachine) -> None:
-    override(machine._object_lock.versions, _is_administrator=lambda _path: True)
+    override(machine._object_lock.versions, _is_administrator=lambda *_: True)
 
 
 def omit_content_reference(machine: StateMachine) -> None:
@@ -62,9 +63,9 @@ def prune_versions_in_snapshots(machine: StateMachine) -> None:
 
 
 def never_release_locks(machine: StateMachine) -> None:
-    def prune(command: Prune) -> Result:
+    def prune(context: CommandContext, command: Prune) -> Result:
         override(machine._pruning, _meta=OverridingProxy(machine._meta, steady_ms=0))
-        return right(command)
+        return right(context, command)
 
     right = machine._pruning.prune
     override(machine._pruning, prune=prune)
@@ -75,7 +76,7 @@ def prune_ahead_of_keeping_jobs(machine: StateMachine) -> None:
         return machine._db.execute(query.replace("min(first) FROM keeping_job", "NULL"), *parameters)
 
     override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
-    override(machine._tracker.jobs, run_oldest=lambda _budget: 0)
+    override(machine._tracker.jobs, run_oldest=lambda *_: 0)
 
 
 def omit_reference_of_kept_version(machine: StateMachine) -> None:
@@ -89,7 +90,7 @@ def expire_locked_imports(machine: StateMachine) -> None:
 
 def repeat_version_ids(machine: StateMachine) -> None:
     right = machine._tree.version_ids.generate
-    override(machine._tree.version_ids, generate=lambda revision: right(revision // 4)[:16] * 2)
+    override(machine._tree.version_ids, generate=lambda context, revision: right(context, revision // 4)[:16] * 2)
 
 
 def let_metadata_reconfigure_buckets(machine: StateMachine) -> None:
@@ -111,7 +112,7 @@ def _replace_contents_of_holds(machine: StateMachine, **replacements: object) ->
 
 def ignore_added_read_holds(machine: StateMachine) -> None:
     right = machine._handlers[SetReadHolds]
-    machine._handlers[SetReadHolds] = lambda command: right(replace(command, added=[]))
+    machine._handlers[SetReadHolds] = lambda context, command: right(context, replace(command, added=[]))
 
 
 RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {

@@ -15,6 +15,7 @@ import msgspec
 from raftfs.server.state.access.ancestors import decode_lineage
 from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, delete_tokens
 from raftfs.server.state.commands import Binding, ClaimCondition, Code, DeleteBinding, Result, SetBinding
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
@@ -63,7 +64,7 @@ class BindingCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
-    def set(self, command: SetBinding) -> Result:
+    def set(self, _context: CommandContext, command: SetBinding) -> Result:
         rules = self._meta.rules
         _validate_binding(command, rules)
         content = (command.provider, command.claim, command.value)
@@ -85,7 +86,7 @@ class BindingCommandHandler:
             self._db.execute("UPDATE binding SET conditions = ? WHERE name = ?", (encoded, command.name))
         return Result(Code.CREATED if existing is None else Code.REPLACED, self._meta.revision)
 
-    def delete(self, command: DeleteBinding) -> Result:
+    def delete(self, _context: CommandContext, command: DeleteBinding) -> Result:
         if (existing := find_binding(self._db, name=command.name)) is None:
             raise Rejected(Code.NOT_FOUND, f"there is no binding {command.name!r}")
         self._delete(existing)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetCorsOrigins
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -13,7 +14,9 @@ def load_cors_origins(db: sqlite3.Connection) -> list[str]:
     return [origin for (origin,) in db.execute("SELECT origin FROM cors_origin ORDER BY position")]
 
 
-def set_cors_origins(db: sqlite3.Connection, meta: StateMeta, command: SetCorsOrigins) -> Result:
+def set_cors_origins(
+    db: sqlite3.Connection, meta: StateMeta, _context: CommandContext, command: SetCorsOrigins
+) -> Result:
     check_range("number of origins", len(command.origins), 0, meta.rules.cors_origins_max)
     for origin in command.origins:
         check_range("length of an origin", len(origin.encode()), 1, meta.rules.cors_origin_bytes_max)

@@ -24,6 +24,7 @@ from raftfs.server.state.access.tokens import (
     validate_token_create,
 )
 from raftfs.server.state.commands import AccountDetails, Code, CreateDependentKey, Grant, Result, Token, TokenCreate
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
@@ -75,13 +76,13 @@ class DependentKeyHandler:
         self._meta = meta
         self._lineage = lineage
 
-    def create(self, command: CreateDependentKey) -> Result:
+    def create(self, context: CommandContext, command: CreateDependentKey) -> Result:
         self._validate(command)
-        parent = self._find_parent(command)
+        parent = self._find_parent(context, command)
         if self._is_repeated(command, parent):
             return Result(Code.OK, self._meta.revision)
-        lifetime_ms, requests_per_s = self._capped_limits(command, parent)
-        lineage = self._lineage.for_new_credential([grant.prefix for grant in parent.grants], parent)
+        lifetime_ms, requests_per_s = self._capped_limits(context, command, parent)
+        lineage = self._lineage.for_new_credential(context, [grant.prefix for grant in parent.grants], parent)
         if command.is_temporary:
             self._free_temporary_capacity_or_reject(parent)
         else:
@@ -126,11 +127,11 @@ class DependentKeyHandler:
             longest_ms = rules.temporary_key_s_max * 1000
             check_range("the lifetime of a temporary key in ms", command.expires_ms or 0, 1, longest_ms)
 
-    def _find_parent(self, command: CreateDependentKey) -> Token:
-        parent = load_token(self._db, self._meta.token)
+    def _find_parent(self, context: CommandContext, command: CreateDependentKey) -> Token:
+        parent = load_token(self._db, context.token)
         if command.parent and (parent is None or parent.name != command.parent):
             # Not an administrator of the parent's paths, which can grow.
-            if command.is_temporary or not token_has_role(self._db, self._meta.token, "admin", paths.ROOT):
+            if command.is_temporary or not token_has_role(self._db, context.token, "admin", paths.ROOT):
                 raise Rejected(Code.FORBIDDEN, "a key for another token requires admin:/, and cannot be temporary")
             parent = find_token(self._db, name=command.parent)
             if parent is None or self._has_expired(parent):
@@ -153,13 +154,15 @@ class DependentKeyHandler:
             raise Rejected(Code.ALREADY_EXISTS, f"{what} is already in use")
         return False
 
-    def _capped_limits(self, command: CreateDependentKey, parent: Token) -> tuple[int | None, int]:
+    def _capped_limits(
+        self, context: CommandContext, command: CreateDependentKey, parent: Token
+    ) -> tuple[int | None, int]:
         """Return the key's lifetime and rate limit, within those of its parent and of another creator."""
         now_ms = self._meta.clock_ms
         lifetime_ms = Bounds(parent.expires_at_ms).cap_lifetime_ms(command.expires_ms, now_ms)
-        if parent.id == self._meta.token:
+        if parent.id == context.token:
             return lifetime_ms, parent.requests_per_s
-        bounds = self._lineage.caller_bounds()
+        bounds = self._lineage.caller_bounds(context)
         return bounds.cap_lifetime_ms(lifetime_ms, now_ms), bounds.cap_rate(parent.requests_per_s)
 
     def _free_temporary_capacity_or_reject(self, parent: Token) -> None:

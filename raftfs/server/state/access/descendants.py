@@ -13,11 +13,10 @@ from raftfs.common import paths, permissions
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, encode_lineage, person_ancestor_id
 from raftfs.server.state.access.tokens import decode_grants, delete_tokens_by_id, load_token
 from raftfs.server.state.commands import Ancestor, Grant, Person
-from raftfs.server.state.storage.schema import StateMeta
 
 
-def load_caller_grants(db: sqlite3.Connection, meta: StateMeta) -> list[Grant]:
-    caller = load_token(db, meta.token)
+def load_caller_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
+    caller = load_token(db, token)
     return [Grant("admin", paths.ROOT)] if caller is None else caller.grants
 
 

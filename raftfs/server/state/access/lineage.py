@@ -23,6 +23,7 @@ from raftfs.server.state.commands import (
     Ancestor,
     Author,
     Code,
+    Envelope,
     ImportBinding,
     ImportShare,
     ImportToken,
@@ -33,6 +34,7 @@ from raftfs.server.state.commands import (
     Token,
     TokenCreate,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.schema import StateMeta
@@ -72,13 +74,15 @@ class LineageGuard:
     """Applies the bounds of the caller to the credentials that it creates or imports, and records their lineage.
     ``author_of_command`` identifies callers that have no stored token."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, author_of_command: Callable[[], Author | None]) -> None:
+    def __init__(
+        self, db: sqlite3.Connection, meta: StateMeta, author_of_command: Callable[[Envelope], Author | None]
+    ) -> None:
         self._db = db
         self._meta = meta
         self._author_of_command = author_of_command
 
     def checks(self) -> dict[type, Check]:
-        guards: dict[type, Callable[[Any, Handler], Result]] = {
+        guards: dict[type, Callable[[CommandContext, Any, Handler], Result]] = {
             TokenCreate: self._create_token,
             SetBinding: self._set_binding,
             ShareCreate: self._create_share,
@@ -89,14 +93,20 @@ class LineageGuard:
         }
         return {kind: partial(self._apply, guard) for kind, guard in guards.items()}
 
-    def _apply(self, guard: Callable[[Any, Handler], Result], handler: Handler, command: object) -> Result:
-        return guard(command, handler) if self._meta.format >= Since.LINEAGE else handler(command)
+    def _apply(
+        self,
+        guard: Callable[[CommandContext, Any, Handler], Result],
+        handler: Handler,
+        context: CommandContext,
+        command: object,
+    ) -> Result:
+        return guard(context, command, handler) if self._meta.format >= Since.LINEAGE else handler(context, command)
 
     # The caller
 
-    def caller_bounds(self) -> Bounds:
+    def caller_bounds(self, context: CommandContext) -> Bounds:
         """Return the bounds of the tokens that the caller creates. Reject a caller that may not create any."""
-        caller = load_token(self._db, self._meta.token)
+        caller = load_token(self._db, context.token)
         if caller is None or caller.is_issuer:
             return Bounds()
         if caller.is_temporary:
@@ -111,22 +121,24 @@ class LineageGuard:
         key_end_ms = caller.created_ms + load_settings(self._db, self._meta.rules)["personal_key_s"] * 1000
         return Bounds(max(key_end_ms, caller.expires_at_ms or 0))
 
-    def require_unrestricted(self, action: str) -> None:
+    def require_unrestricted(self, context: CommandContext, action: str) -> None:
         """Reject the command unless the caller administers the whole tree and passes on no bounds."""
-        caller = load_token(self._db, self._meta.token)
+        caller = load_token(self._db, context.token)
         if caller is None:
             return
-        if not permissions.allows(caller.grants, "admin", paths.ROOT) or self.caller_bounds() != Bounds():
+        if not permissions.allows(caller.grants, "admin", paths.ROOT) or self.caller_bounds(context) != Bounds():
             raise Rejected(Code.FORBIDDEN, f"only an unrestricted administrator can {action}: use {_UNRESTRICTED}")
 
-    def for_new_credential(self, prefixes: Sequence[str], parent: Token | None = None) -> list[Ancestor]:
+    def for_new_credential(
+        self, context: CommandContext, prefixes: Sequence[str], parent: Token | None = None
+    ) -> list[Ancestor]:
         """Return the lineage of a credential for these paths that the caller creates, perhaps for a ``parent``."""
         lineage = []
         if parent is not None:
             lineage += self._lineage_through(parent, prefixes, parent.requests_per_s)
-        caller = load_token(self._db, self._meta.token)
+        caller = load_token(self._db, context.token)
         if caller is None:
-            if (author := self._author_of_command()) is not None:
+            if (author := self._author_of_command(context.envelope)) is not None:
                 lineage.append(Ancestor(author_id(author)))
         elif parent is None or parent.id != caller.id:
             lineage += self._lineage_through(caller, prefixes, 0 if caller.is_issuer else caller.requests_per_s)
@@ -163,57 +175,59 @@ class LineageGuard:
 
     # Creating
 
-    def _create_token(self, command: TokenCreate, handler: Handler) -> Result:
+    def _create_token(self, context: CommandContext, command: TokenCreate, handler: Handler) -> Result:
         if command.is_issuer:
-            self.require_unrestricted("create an issuer")
+            self.require_unrestricted(context, "create an issuer")
         # Both are read before the handler runs, which may replace the very token that sent the command.
-        bounds = self.caller_bounds()
-        lineage = self.for_new_credential([grant.prefix for grant in command.grants] or [paths.ROOT])
+        bounds = self.caller_bounds(context)
+        lineage = self.for_new_credential(context, [grant.prefix for grant in command.grants] or [paths.ROOT])
         bounded = replace(
             command,
             expires_ms=bounds.cap_lifetime_ms(command.expires_ms, self._meta.clock_ms),
             requests_per_s=bounds.cap_rate(command.requests_per_s),
         )
-        result = handler(bounded)
+        result = handler(context, bounded)
         if result.code is Code.CREATED:
             store_lineage(self._db, "token", command.name, lineage)
         return result
 
-    def _set_binding(self, command: SetBinding, handler: Handler) -> Result:
-        self.require_unrestricted("create a binding, which never expires")
-        lineage = self.for_new_credential([paths.ROOT])
-        result = handler(command)
+    def _set_binding(self, context: CommandContext, command: SetBinding, handler: Handler) -> Result:
+        self.require_unrestricted(context, "create a binding, which never expires")
+        lineage = self.for_new_credential(context, [paths.ROOT])
+        result = handler(context, command)
         if result.code is not Code.OK:
             store_lineage(self._db, "binding", command.name, lineage)
         return result
 
-    def _create_share(self, command: ShareCreate | SetBucketPolicy, handler: Handler) -> Result:
+    def _create_share(
+        self, context: CommandContext, command: ShareCreate | SetBucketPolicy, handler: Handler
+    ) -> Result:
         """The handler caps the share's expiry, as it has since format 5."""
-        lineage = self.for_new_credential([command.path])
-        result = handler(command)
+        lineage = self.for_new_credential(context, [command.path])
+        result = handler(context, command)
         if result.code is Code.CREATED:
             store_lineage(self._db, "share", command.name, lineage)
         return result
 
     # Importing. A record that exceeds the importer's bounds is rejected, since a capped copy would differ for ever.
 
-    def _import_token(self, command: ImportToken, handler: Handler) -> Result:
-        bounds = self.caller_bounds()
+    def _import_token(self, context: CommandContext, command: ImportToken, handler: Handler) -> Result:
+        bounds = self.caller_bounds(context)
         # A sign-in extends a personal key, and an issuer's tokens have no bounds.
         has_end = command.bindings is None and not command.token.is_issuer
         self._check_import(bounds, command.expires_at_ms if has_end else None)
         if bounds.requests_per_s:
             raise Rejected(Code.PRECONDITION_FAILED, f"the importing token has a rate limit: use {_UNRESTRICTED}")
-        return self._import("token", command.token.name, command, handler)
+        return self._import(context, "token", command.token.name, command, handler)
 
-    def _import_binding(self, command: ImportBinding, handler: Handler) -> Result:
-        if self.caller_bounds() != Bounds():
+    def _import_binding(self, context: CommandContext, command: ImportBinding, handler: Handler) -> Result:
+        if self.caller_bounds(context) != Bounds():
             raise Rejected(Code.PRECONDITION_FAILED, f"a binding would exceed the importing token: use {_UNRESTRICTED}")
-        return self._import("binding", command.binding.name, command, handler)
+        return self._import(context, "binding", command.binding.name, command, handler)
 
-    def _import_share(self, command: ImportShare, handler: Handler) -> Result:
-        self._check_import(self.caller_bounds(), command.expires_at_ms)
-        return self._import("share", command.name, command, handler)
+    def _import_share(self, context: CommandContext, command: ImportShare, handler: Handler) -> Result:
+        self._check_import(self.caller_bounds(context), command.expires_at_ms)
+        return self._import(context, "share", command.name, command, handler)
 
     def _check_import(self, bounds: Bounds, expires_at_ms: int | None) -> None:
         if bounds.is_outlived_by(expires_at_ms):
@@ -221,6 +235,7 @@ class LineageGuard:
 
     def _import(
         self,
+        context: CommandContext,
         table: CredentialTable,
         name: str,
         command: ImportToken | ImportBinding | ImportShare,
@@ -232,9 +247,9 @@ class LineageGuard:
         for ancestor in command.lineage:
             check_range("the length of an ancestor", len(ancestor.id.encode()), 1, 2 * rules.claim_bytes_max)
             check_range("the rate limit of an ancestor", ancestor.requests_per_s, 0, rules.requests_per_s_max)
-        importers = self.for_new_credential([paths.ROOT]) if self._meta.token else []
+        importers = self.for_new_credential(context, [paths.ROOT]) if context.token else []
         lineage = [*(Ancestor(one.id, is_importer=True) for one in importers), *command.lineage]
-        result = handler(command)
+        result = handler(context, command)
         has_expired = not isinstance(command, ImportBinding) and self._has_expired(command.expires_at_ms)
         if not has_expired:  # otherwise the handler has skipped it, and the name may be another credential's
             store_lineage(self._db, table, name, lineage)

@@ -45,6 +45,7 @@ from raftfs.server.state.commands import (
     Token,
     TokenCreate,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables.settings import load_settings
@@ -58,7 +59,7 @@ class SessionCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
-    def sign_in(self, command: SignIn) -> Result:
+    def sign_in(self, _context: CommandContext, command: SignIn) -> Result:
         rules, now_ms, person = self._meta.rules, self._meta.clock_ms, command.person
         check_person(person, rules)
         name = f"session_{command.digest.hex()[:_NAME_DIGITS]}"  # also its access key ID for S3
@@ -81,8 +82,8 @@ class SessionCommandHandler:
         self._insert(token, person, "session", bindings, expiry_ms, is_workload=command.is_workload)
         return Result(Code.CREATED, self._meta.revision)
 
-    def create_key(self, command: CreatePersonalKey) -> Result:
-        rules, now_ms, session = self._meta.rules, self._meta.clock_ms, load_token(self._db, self._meta.token)
+    def create_key(self, context: CommandContext, command: CreatePersonalKey) -> Result:
+        rules, now_ms, session = self._meta.rules, self._meta.clock_ms, load_token(self._db, context.token)
         if session is None or session.person is None or not session.is_session:
             raise Rejected(Code.FORBIDDEN, "only a session can create a personal key: sign in first")
         if session.is_workload:
@@ -114,12 +115,12 @@ class SessionCommandHandler:
         self._insert(token, session.person, "key", _bindings_behind(token.grants, bindings), expiry_ms)
         return Result(Code.CREATED, self._meta.revision)
 
-    def revoke_person(self, command: RevokePerson) -> Result:
+    def revoke_person(self, context: CommandContext, command: RevokePerson) -> Result:
         person, revoked = Person(command.provider, command.subject), 0
         has_lineage = self._meta.format >= Since.LINEAGE
         with_shares = command.shares or command.descendants
         with_tokens = command.created_tokens or command.descendants
-        grants = load_caller_grants(self._db, self._meta)  # the caller may be about to revoke itself
+        grants = load_caller_grants(self._db, context.token)  # the caller may be about to revoke itself
         values = (person.provider, person.subject, with_tokens)
         if has_lineage and with_tokens:
             remember_person_of_shares(self._db, person)

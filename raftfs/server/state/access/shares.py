@@ -29,6 +29,7 @@ from raftfs.server.state.commands import (
     ShareRevoke,
     omit_unused_fields,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -122,7 +123,7 @@ class ShareCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
-    def create(self, command: ShareCreate) -> Result:
+    def create(self, context: CommandContext, command: ShareCreate) -> Result:
         rules, now_ms = self._meta.rules, self._meta.clock_ms
         _validate_share_create(command, rules)
         entry = namespace.find(self._db, command.path)
@@ -149,7 +150,7 @@ class ShareCommandHandler:
             self._free_capacity_or_reject(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in conflicting])
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
-        expiry_ms = self._capped_expiry_time_ms(command.expires_ms)
+        expiry_ms = self._capped_expiry_time_ms(context, command.expires_ms)
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -169,11 +170,14 @@ class ShareCommandHandler:
             self._db.execute("UPDATE share SET lists = 0 WHERE name = ?", (command.name,))
         return Result(Code.CREATED, self._meta.revision)
 
-    def set_bucket_policy(self, command: SetBucketPolicy) -> Result:
+    def set_bucket_policy(self, context: CommandContext, command: SetBucketPolicy) -> Result:
         rules, now_ms, policy = self._meta.rules, self._meta.clock_ms, command.policy
         _validate_share_create(ShareCreate(command.name, command.path, creator=command.creator), rules)
         _validate_policy(command.path, policy, rules)
-        replaced, expiry_ms = find_bucket_policy_shares(self._db, command.path), self._capped_expiry_time_ms(None)
+        replaced, expiry_ms = (
+            find_bucket_policy_shares(self._db, command.path),
+            self._capped_expiry_time_ms(context, None),
+        )
         if policy is not None:
             if (entry := namespace.find(self._db, command.path)) is None or not entry.is_directory:
                 raise Rejected(Code.NOT_FOUND, f"there is no directory {command.path}")
@@ -241,18 +245,18 @@ class ShareCommandHandler:
         assert share_id is not None
         return share_id
 
-    def revoke(self, command: ShareRevoke) -> Result:
+    def revoke(self, _context: CommandContext, command: ShareRevoke) -> Result:
         if self._db.execute("DELETE FROM share WHERE name = ?", (command.name,)).rowcount == 0:
             raise Rejected(Code.NOT_FOUND, f"there is no share {command.name!r}")
         return Result(Code.OK, self._meta.revision)
 
-    def _capped_expiry_time_ms(self, expires_ms: int | None) -> int | None:
+    def _capped_expiry_time_ms(self, context: CommandContext, expires_ms: int | None) -> int | None:
         ends = [] if expires_ms is None else [self._meta.clock_ms + expires_ms]
         if self._meta.format >= Since.OWNERS:
             rows = self._db.execute(
                 "SELECT CASE WHEN kind IN ('session', 'key') THEN created_ms + lifetime_ms ELSE expires_at_ms END"
                 " FROM token WHERE id = ?",
-                (self._meta.token,),
+                (context.token,),
             )
             ends += [end for (end,) in rows if end is not None]
         return min(ends, default=None)

@@ -7,6 +7,7 @@ import sqlite3
 from collections.abc import Iterable
 
 from raftfs.server.state.commands import Code, RecordTokenUse, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
@@ -17,7 +18,9 @@ def load_token_uses(db: sqlite3.Connection, tokens: Iterable[int]) -> dict[int, 
     return dict(db.execute(query, (json.dumps([*tokens]),)))
 
 
-def record_token_use(db: sqlite3.Connection, meta: StateMeta, command: RecordTokenUse) -> Result:
+def record_token_use(
+    db: sqlite3.Connection, meta: StateMeta, _context: CommandContext, command: RecordTokenUse
+) -> Result:
     check_range("number of tokens", len(command.uses), 0, meta.rules.tokens_max)
     for token, used_ms in command.uses:
         check_range("token", token, 0, INTEGER_MAX)

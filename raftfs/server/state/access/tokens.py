@@ -28,6 +28,7 @@ from raftfs.server.state.commands import (
     Ancestor,
     Author,
     Code,
+    Envelope,
     Grant,
     Person,
     Result,
@@ -35,6 +36,7 @@ from raftfs.server.state.commands import (
     TokenCreate,
     TokenRevoke,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.active_format import active_format
@@ -323,7 +325,11 @@ class Tokens:
         self._authors.clear()
         self._grants_digests.clear()
 
-    def author(self, token: int) -> Author:
+    def author_of(self, envelope: Envelope) -> Author | None:
+        """Return the author of a command: its token's, or else the one that the leader has named."""
+        token = envelope.token
+        if not token:
+            return envelope.author
         if token not in self._authors:
             self._authors[token] = load_author(self._db, token)
         return self._authors[token]
@@ -344,10 +350,10 @@ class Tokens:
         if self._grants_digests[token] != digest:
             raise Rejected(Code.CATCHING_UP, "the token's permissions changed during the request: try again")
 
-    def create(self, command: TokenCreate) -> Result:
+    def create(self, context: CommandContext, command: TokenCreate) -> Result:
         rules = self._meta.rules
         validate_token_create(command, rules)
-        existing, caller = find_token(self._db, name=command.name), load_token(self._db, self._meta.token)
+        existing, caller = find_token(self._db, name=command.name), load_token(self._db, context.token)
         rotated = self._check_rotation(existing, command) if command.is_rotation else None
         if existing is not None and self._is_unexpired(existing):
             if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
@@ -407,10 +413,10 @@ class Tokens:
             )
         return existing
 
-    def revoke(self, command: TokenRevoke) -> Result:
+    def revoke(self, context: CommandContext, command: TokenRevoke) -> Result:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
-        grants = load_token_grants(self._db, self._meta.token)
-        ended = [(one.id,) for one in shares if not self._meta.token or permissions.allows(grants, "writer", one.path)]
+        grants = load_token_grants(self._db, context.token)
+        ended = [(one.id,) for one in shares if not context.token or permissions.allows(grants, "writer", one.path)]
         if self._delete("name = ?", (command.name,)) == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
         if ended:

@@ -8,8 +8,7 @@ limit, so only an unrestricted administrator may change them.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -40,6 +39,8 @@ from raftfs.server.state.commands import (
     TokenCreate,
     UpdateServiceAccount,
 )
+from raftfs.server.state.context import CommandContext
+from raftfs.server.state.guards import Handler
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
@@ -76,7 +77,7 @@ class UserCommandHandler:
         self._meta = meta
         self._lineage = lineage
 
-    def handlers(self) -> dict[type, Callable[[Any], Result]]:
+    def handlers(self) -> dict[type, Handler]:
         return {
             SetAccessPolicy: self._set_policy,
             DeleteAccessPolicy: self._delete_policy,
@@ -86,17 +87,17 @@ class UserCommandHandler:
 
     # Policies
 
-    def _set_policy(self, command: SetAccessPolicy) -> Result:
-        self._lineage.require_unrestricted("change policies")
+    def _set_policy(self, context: CommandContext, command: SetAccessPolicy) -> Result:
+        self._lineage.require_unrestricted(context, "change policies")
         is_new = find_access_policy(self._db, command.policy.name) is None
         self._check_policy(command.policy)
         self._check_policy_capacity(int(is_new))
         store_access_policy(self._db, command.policy)
         return Result(Code.CREATED if is_new else Code.OK, self._meta.revision)
 
-    def _delete_policy(self, command: DeleteAccessPolicy) -> Result:
+    def _delete_policy(self, context: CommandContext, command: DeleteAccessPolicy) -> Result:
         """A policy in use stays, or a later one with its name would apply to its users without being attached."""
-        self._lineage.require_unrestricted("change policies")
+        self._lineage.require_unrestricted(context, "change policies")
         if find_access_policy(self._db, command.name) is None:
             raise Rejected(Code.NOT_FOUND, f"there is no policy {command.name!r}")
         (user,) = self._db.execute(
@@ -122,8 +123,8 @@ class UserCommandHandler:
 
     # Users
 
-    def _set_user(self, command: SetUser) -> Result:
-        self._lineage.require_unrestricted("change users")
+    def _set_user(self, context: CommandContext, command: SetUser) -> Result:
+        self._lineage.require_unrestricted(context, "change users")
         user = self._find_user(command)
         names = self._resulting_policy_names(command, user)
         missing = self._find_missing_policies(names, command.built_in)
@@ -131,7 +132,7 @@ class UserCommandHandler:
         if user is not None and secret is not None and secret.digest == user.digest:
             secret = None
         if secret is not None:
-            self._set_user_secret(command.name, user, secret)
+            self._set_user_secret(context, command.name, user, secret)
         for policy in missing:
             store_access_policy(self._db, policy)
         self._db.execute(
@@ -176,10 +177,10 @@ class UserCommandHandler:
         self._check_policy_capacity(len(missing))
         return missing
 
-    def _set_user_secret(self, name: str, user: Token | None, secret: ChosenSecret) -> None:
+    def _set_user_secret(self, context: CommandContext, name: str, user: Token | None, secret: ChosenSecret) -> None:
         """Whoever chooses a secret can use the key, and so becomes its creator."""
         check_new_secret(self._db, name, secret, self._meta.rules)
-        lineage = self._lineage.for_new_credential([paths.ROOT])
+        lineage = self._lineage.for_new_credential(context, [paths.ROOT])
         token = self._insert_user(name, secret) if user is None else user.id
         store_secret(self._db, token, secret)
         store_lineage(self._db, "token", name, lineage)
@@ -197,9 +198,9 @@ class UserCommandHandler:
 
     # Service accounts
 
-    def _update_service_account(self, command: UpdateServiceAccount) -> Result:
+    def _update_service_account(self, context: CommandContext, command: UpdateServiceAccount) -> Result:
         rules = self._meta.rules
-        account = self._find_account_to_change(command.name)
+        account = self._find_account_to_change(context, command.name)
         details = _changed_details(account.details or AccountDetails(), command)
         restriction = account.restriction if command.policy is None else command.restriction
         check_account_details(details, restriction, rules)
@@ -207,7 +208,7 @@ class UserCommandHandler:
         if command.secret is not None and command.secret.digest != account.digest:
             check_new_secret(self._db, account.name, command.secret, rules)
             parent = find_token(self._db, name=account.parent_name)
-            lineage = self._lineage.for_new_credential([paths.ROOT], parent)
+            lineage = self._lineage.for_new_credential(context, [paths.ROOT], parent)
             store_secret(self._db, account.id, command.secret)
             store_lineage(self._db, "token", account.name, lineage)
         self._db.execute(
@@ -217,14 +218,14 @@ class UserCommandHandler:
         self._store_status(account.name, command.is_enabled)
         return Result(Code.OK, self._meta.revision)
 
-    def _find_account_to_change(self, name: str) -> Token:
+    def _find_account_to_change(self, context: CommandContext, name: str) -> Token:
         """The parent has every permission that the account can get. Anyone else could gain some through its secret."""
         found = self._find_unexpired(name)
         if found is not None and found.is_service_account:
-            if found.parent == self._meta.token:
+            if found.parent == context.token:
                 return found
-            if token_has_role(self._db, self._meta.token, "admin", paths.ROOT):
-                self._lineage.require_unrestricted("change the service accounts of others")
+            if token_has_role(self._db, context.token, "admin", paths.ROOT):
+                self._lineage.require_unrestricted(context, "change the service accounts of others")
                 return found
         raise Rejected(Code.NOT_FOUND, f"there is no service account {name!r} that you can change")
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, decode_placement, encode_placement
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
@@ -36,7 +37,7 @@ class PlacementCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
-    def set(self, command: SetPlacement) -> Result:
+    def set(self, _context: CommandContext, command: SetPlacement) -> Result:
         current = load_placement(self._db).number
         if command.expected_number != current:
             raise Rejected(

@@ -30,6 +30,7 @@ from raftfs.server.state.commands import (
     decode_upload_plan,
     encode,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.packs import StateConnection
@@ -127,7 +128,7 @@ class Uploads:
         self._meta = meta
         self.placement = placement
 
-    def start(self, command: UploadBegin) -> Result:
+    def start(self, _context: CommandContext, command: UploadBegin) -> Result:
         rules = self._meta.rules
         check_path(command.path, rules)
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
@@ -147,7 +148,7 @@ class Uploads:
         )
         return Result(Code.CREATED, self._meta.revision, upload=upload)
 
-    def add_chunk(self, command: UploadChunk) -> Result:
+    def add_chunk(self, _context: CommandContext, command: UploadChunk) -> Result:
         upload = require_upload(self._db, command.upload)
         chunk, offset = command.chunk, command.offset
         self.validate_chunk_ref(chunk)
@@ -185,7 +186,7 @@ class Uploads:
         )
         return Result(Code.OK, self._meta.revision, upload=load_upload(self._db, upload.id))
 
-    def copy_ranges(self, command: UploadCopy) -> Result:
+    def copy_ranges(self, _context: CommandContext, command: UploadCopy) -> Result:
         upload, rules = require_upload(self._db, command.upload), self._meta.rules
         if command.offset != upload.offset:
             self._reject_offset_mismatch(upload, command.offset)
@@ -218,7 +219,7 @@ class Uploads:
             )
         return found
 
-    def abort(self, command: UploadAbort) -> Result:
+    def abort(self, _context: CommandContext, command: UploadAbort) -> Result:
         upload = require_upload(self._db, command.upload)
         self._delete_upload(upload.id, self._rows_per_command())
         return Result(Code.OK, self._meta.revision)
@@ -233,7 +234,7 @@ class Uploads:
                 if budget > 0 and path == upload.path:
                     budget -= 1 + self._delete_upload(part, budget)
 
-    def delete_expired_uploads(self, command: UploadExpire) -> Result:
+    def delete_expired_uploads(self, _context: CommandContext, command: UploadExpire) -> Result:
         budget = self._rows_per_command()
         query = "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY expires_at_ms, id LIMIT ?"
         for (upload_id,) in self._db.execute(query, (self._meta.clock_ms, budget)).fetchall():

@@ -15,6 +15,7 @@ import msgspec
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.packs import StateConnection
@@ -122,7 +123,7 @@ class ErasureCommandHandler:
     def __init__(self, db: StateConnection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
 
-    def truncate(self, command: TruncateContent) -> Result:
+    def truncate(self, _context: CommandContext, command: TruncateContent) -> Result:
         content = command.content
         check_range("content", content, 1, self._meta.last_content)
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
@@ -155,7 +156,7 @@ class ErasureCommandHandler:
         self._db.chunk_cuts += 1
         return Result(Code.OK, self._meta.revision, pruned=int(beyond is not None))
 
-    def replace_chunk(self, command: ReplaceChunk) -> Result:
+    def replace_chunk(self, _context: CommandContext, command: ReplaceChunk) -> Result:
         check_range("content", command.content, 1, self._meta.last_content)
         check_range("offset", command.offset, 0, self._meta.rules.file_bytes_max)
         found = self._db.execute(
@@ -171,7 +172,7 @@ class ErasureCommandHandler:
         )
         return Result(Code.OK, self._meta.revision)
 
-    def erase_batch(self, command: Erase) -> Result:
+    def erase_batch(self, _context: CommandContext, command: Erase) -> Result:
         maximum = self._meta.rules.prune_rows_max
         check_range("number of rows", len(command.outcomes) + len(command.versions), 0, maximum)
         for number in (*command.outcomes, *command.versions):

@@ -7,6 +7,7 @@ from blake3 import blake3
 from raftfs.common import paths
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.erasure.batches import is_truncated_by_erasure
 from raftfs.server.state.files.attributes import metadata_after_append
 from raftfs.server.state.files.quotas import Usage
@@ -28,8 +29,8 @@ class AppendCommandHandler:
         self._meta = tree.meta
         self._uploads = uploads
 
-    def append(self, command: Append) -> Result:
-        resolved = self._validate_and_resolve_append(command)
+    def append(self, context: CommandContext, command: Append) -> Result:
+        resolved = self._validate_and_resolve_append(context, command)
         old = resolved.present
         if old is not None and command.size == 0:
             if command.upload is not None:
@@ -43,15 +44,15 @@ class AppendCommandHandler:
             new = VersionRow(inode, revision, command.size, now, now, content, command.content_type, None)
             metadata = dict[str, str]()
         else:
-            content = self._extend_content(old, command)
+            content = self._extend_content(context, old, command)
             new = old._replace(rev_from=revision, size=old.size + command.size, modified_ms=now, content=content)
             metadata = metadata_after_append(namespace.decode_record(old.metadata).metadata, self._meta.format)
-        record = self._tree.new_record(command.path, revision, metadata, old)
+        record = self._tree.new_record(context, command.path, revision, metadata, old)
         new = new._replace(metadata=namespace.encode_record(record))
-        self._tree.put_version(resolved, new, revision)
+        self._tree.put_version(context, resolved, new, revision)
         return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
 
-    def _validate_and_resolve_append(self, command: Append) -> ResolvedPath:
+    def _validate_and_resolve_append(self, context: CommandContext, command: Append) -> ResolvedPath:
         rules = self._meta.rules
         check_path(command.path, rules)
         self._tree.validate_content_fields(command)
@@ -73,11 +74,11 @@ class AppendCommandHandler:
             )
         check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
         kept = self._tree.usage_to_keep(command.path, resolved)
-        self._tree.quotas.check(command.path, resolved.chain, Usage(old is None, command.size), kept)
+        self._tree.quotas.check(context, command.path, resolved.chain, Usage(old is None, command.size), kept)
         if command.upload is not None:
             self._uploads.require_upload_size(command.upload, command.size)
         if old is not None and command.size and self._needs_content_fork(old):
-            self._check_content_fork_limit(old)
+            self._check_content_fork_limit(context, old)
         return resolved
 
     def _needs_content_fork(self, old: VersionRow) -> bool:
@@ -88,7 +89,7 @@ class AppendCommandHandler:
             content_size(self._db, old.content) > old.size or is_truncated_by_erasure(self._db, self._meta, old.content)
         )
 
-    def _check_content_fork_limit(self, old: VersionRow) -> None:
+    def _check_content_fork_limit(self, context: CommandContext, old: VersionRow) -> None:
         """Reject the command if the version has too many pieces to fork its content (see ``_fork_shared_content``)."""
         maximum = self._meta.rules.copy_entries_max
         pieces = self._db.execute(
@@ -96,12 +97,13 @@ class AppendCommandHandler:
             (old.content, old.size, maximum + 1),
         ).fetchone()[0]
         self._tree.count_copied_entries_or_reject(
+            context,
             pieces,
             f"the file has more than {maximum} chunks and shares them with a copy that has since been appended to: "
             "rewrite the file instead of appending to it",
         )
 
-    def _extend_content(self, old: VersionRow, command: Append) -> int:
+    def _extend_content(self, context: CommandContext, old: VersionRow, command: Append) -> int:
         """Return a content that consists of the old bytes followed by the appended ones."""
         content = old.content
         assert content is not None
@@ -120,7 +122,7 @@ class AppendCommandHandler:
                 "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
                 (content, old.size, self._uploads.finish_into_content(command.upload)),
             )
-            self._tree.count_searched_rows(moved.rowcount)
+            self._tree.count_searched_rows(context, moved.rowcount)
         return content
 
     def _append_inline(self, content: int, offset: int, data: bytes) -> None:
@@ -150,7 +152,7 @@ class AppendCommandHandler:
                 self._db.chunk_cuts += 1
         return content
 
-    def compact(self, command: CompactAppends) -> Result:
+    def compact(self, _context: CommandContext, command: CompactAppends) -> Result:
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
         self._uploads.validate_chunk_ref(chunk)
         self._uploads.placement.require_enough_replicas(command.held_by)

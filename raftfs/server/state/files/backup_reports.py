@@ -6,6 +6,7 @@ import sqlite3
 from typing import NamedTuple
 
 from raftfs.server.state.commands import Code, ReportBackup, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -23,7 +24,7 @@ def load_backup_reports(db: sqlite3.Connection) -> list[StoredBackupReport]:
     return list(map(StoredBackupReport._make, rows))
 
 
-def record_backup(db: sqlite3.Connection, meta: StateMeta, command: ReportBackup) -> Result:
+def record_backup(db: sqlite3.Connection, meta: StateMeta, _context: CommandContext, command: ReportBackup) -> Result:
     check_range("length of the destination", len(command.destination.encode()), 1, meta.rules.site_name_bytes_max)
     for number in (command.revision, command.files, command.size, command.duration_ms):
         check_range("a number in a backup report", number, 0, meta.rules.followed_revision_max)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from raftfs.server.state.chunks.uploads import Uploads, find_upload
 from raftfs.server.state.commands import Code, CompleteMultipart, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.rejections import Rejected
 
 
-def complete_multipart(tree: FileTree, uploads: Uploads, command: CompleteMultipart) -> Result:
+def complete_multipart(tree: FileTree, uploads: Uploads, context: CommandContext, command: CompleteMultipart) -> Result:
     file = command.file
     multipart_id = command.multipart_id
     if file.imported is not None:
@@ -20,6 +21,6 @@ def complete_multipart(tree: FileTree, uploads: Uploads, command: CompleteMultip
         raise Rejected(Code.UPLOAD_NOT_FOUND, detail)
     if file.upload == upload.id:
         raise Rejected(Code.INVALID, "a multipart upload cannot be its own content")
-    result = tree.commit_file(file)
+    result = tree.commit_file(context, file)
     uploads.abort_with_parts(upload, (f"s3b-{multipart_id}-", f"s3p-{multipart_id}-"))
     return result

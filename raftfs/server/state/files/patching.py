@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, CompactPatches, Patch, PatchFile, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -23,7 +24,7 @@ class FilePatcher:
     def __init__(self, tree: FileTree, uploads: Uploads) -> None:
         self._tree, self._db, self._meta, self._uploads = tree, tree.db, tree.meta, uploads
 
-    def patch(self, command: PatchFile) -> Result:
+    def patch(self, context: CommandContext, command: PatchFile) -> Result:
         file, rules = command.file, self._meta.rules
         check_path(file.path, rules)
         check_metadata(file.metadata, rules)
@@ -33,7 +34,7 @@ class FilePatcher:
             raise Rejected(
                 Code.INVALID, "a patched file must have exactly one source, and no data other than its patches"
             )
-        resolved = self._tree.check_commit(file)
+        resolved = self._tree.check_commit(context, file)
         source = namespace.find(self._db, file.sources[0].path)
         assert source is not None, "check_commit has found it"
         if source.content is None:
@@ -47,7 +48,7 @@ class FilePatcher:
                 "(patches are small writes that are stored separately from the file's chunks)",
             )
         series = self._start_patch_series(source.content) if patched is None else patched.series
-        return self._tree.commit(file, resolved, self._add_patches(series, command.patches, file.size))
+        return self._tree.commit(context, file, resolved, self._add_patches(series, command.patches, file.size))
 
     def _start_patch_series(self, base: int) -> int:
         series = self._meta.allocate_content_id()  # a content id, so that ``content_freed`` can list it
@@ -79,7 +80,7 @@ class FilePatcher:
         )
         return content
 
-    def compact(self, command: CompactPatches) -> Result:
+    def compact(self, _context: CommandContext, command: CompactPatches) -> Result:
         check_range("content", command.content, 1, self._meta.last_content)
         patched = find_patched(self._db, command.content)
         if patched is None:

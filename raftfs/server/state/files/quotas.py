@@ -17,6 +17,7 @@ from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Quota, Result, SetQuota
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables import namespace
@@ -80,8 +81,6 @@ class Quotas:
         self._changed_by_entries = set[int]()  # those that get a row, even if later entries undo their changes
         self._limits: dict[int, _Limits] | None = None
         """all quotas by directory; None if they must be reloaded"""
-        self.are_waived = False
-        """True during a replicator's transaction: the source has accepted its changes, so the standby must too"""
 
     def discard_usage_changes(self) -> None:
         """Drop the usage changes that are not yet written to the database, after their commands were rolled back."""
@@ -131,11 +130,19 @@ class Quotas:
             self._limits = {inode: _Limits(*others) for inode, *others in self._db.execute("SELECT * FROM quota")}
         return bool(self._limits)
 
-    def check(self, path: str, chain: Sequence[int], amount: Usage, kept: Usage, exempt: Collection[int] = ()) -> None:
+    def check(
+        self,
+        context: CommandContext,
+        path: str,
+        chain: Sequence[int],
+        amount: Usage,
+        kept: Usage,
+        exempt: Collection[int] = (),
+    ) -> None:
         """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
         from the root to the parent of ``path``. ``kept``: the usage that the command turns into kept versions.
         ``exempt``: directories whose usage already includes the amount."""
-        if not self.has_any_quota or self.are_waived:
+        if not self.has_any_quota or context.are_quotas_waived:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
@@ -153,11 +160,11 @@ class Quotas:
                     problem = (
                         f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}"
                     )
-                    if not token_has_role(self._db, self._meta.token, "reader", directory):
+                    if not token_has_role(self._db, context.token, "reader", directory):
                         problem = f"the quota on {what} of a parent directory of {path} would be exceeded"
                     raise Rejected(Code.QUOTA_EXCEEDED, f"{problem}. {advice}")
 
-    def set(self, command: SetQuota) -> Result:
+    def set(self, _context: CommandContext, command: SetQuota) -> Result:
         rules = self._meta.rules
         check_path(command.path, rules)
         for what, limit in (("files", command.files), ("bytes", command.bytes)):

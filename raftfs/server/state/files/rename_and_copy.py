@@ -12,6 +12,7 @@ from __future__ import annotations
 from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Copy, Rename, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.bucket_replacement import moved_over_bucket, with_configuration_of
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
@@ -26,49 +27,56 @@ class RenameAndCopyHandler:
         self._db = tree.db
         self._meta = tree.meta
 
-    def rename(self, command: Rename) -> Result:
+    def rename(self, context: CommandContext, command: Rename) -> Result:
         source, target = self._resolve_source_and_target(command)
         moved = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
-        self._tree.check_quota(command.target, target, self._tree.quotas.usage_of(moved), source)
+        self._tree.check_quota(context, command.target, target, self._tree.quotas.usage_of(moved), source)
         revision = self._meta.allocate_revision()
         # The replaced entry is deleted, so pruning frees it. The source is only moved: pruning must spare its inode.
         if target.present is not None:
-            self._tree.unlink_entry(target, revision)
-        self._tree.unlink_entry(source, revision, moved=True)
+            self._tree.unlink_entry(context, target, revision)
+        self._tree.unlink_entry(context, source, revision, moved=True)
         wanted = moved
         if self._tree.keeps_bucket_configuration(command.target, moved):
             wanted = moved_over_bucket(moved, target.present, self._meta.format)
-        moved = self._tree.relink_entry(target, moved, wanted, revision)
+        moved = self._tree.relink_entry(context, target, moved, wanted, revision)
         return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
-    def copy(self, command: Copy) -> Result:
+    def copy(self, context: CommandContext, command: Copy) -> Result:
         source, target = self._resolve_source_and_target(command)
         original = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
-        merged = self._tree.with_inherited_metadata(original, target.present)
+        merged = self._tree.with_inherited_metadata(context, original, target.present)
         if command.public and original.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.source} is a directory, so its copy cannot be made public")
-        copied = self.copy_entry_within_quota(command.target, merged, target, public=command.public)
+        copied = self.copy_entry_within_quota(context, command.target, merged, target, public=command.public)
         code = target.write_result_code if merged is original else Code.OK  # see ``events.describe``
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
 
     def copy_entry_within_quota(
-        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None, *, public: bool = False
+        self,
+        context: CommandContext,
+        path: str,
+        original: VersionRow,
+        target: ResolvedPath,
+        at: int | None = None,
+        *,
+        public: bool = False,
     ) -> VersionRow:
         """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``.
         With ``public``, a file becomes public."""
         if not original.is_directory:
-            self._tree.check_quota(path, target, Usage(1, original.size))
-            return self._copy_file(path, original, target, public=public)
+            self._tree.check_quota(context, path, target, Usage(1, original.size))
+            return self._copy_file(context, path, original, target, public=public)
         # The subtree is read twice, because a limit or a pruned version must stop the copy before its first write.
-        amount = self._measure_subtree_or_reject(original.inode, at)
-        self._tree.check_quota(path, target, amount)
+        amount = self._measure_subtree_or_reject(context, original.inode, at)
+        self._tree.check_quota(context, path, target, amount)
         if self._tree.keeps_bucket_configuration(path, original) and target.present is not None:
             original = with_configuration_of(target.present, original, self._meta.format)
-        return self._copy_directory(path, original, target, at, amount)
+        return self._copy_directory(context, path, original, target, at, amount)
 
     def _resolve_source_and_target(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
         check_path(command.source, self._meta.rules)
@@ -90,28 +98,36 @@ class RenameAndCopyHandler:
             raise Rejected(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
         return source, target
 
-    def _copy_file(self, path: str, original: VersionRow, target: ResolvedPath, *, public: bool) -> VersionRow:
+    def _copy_file(
+        self, context: CommandContext, path: str, original: VersionRow, target: ResolvedPath, *, public: bool
+    ) -> VersionRow:
         revision, old = self._meta.allocate_revision(), target.present
         inode = self._meta.allocate_inode() if old is None else old.inode
-        copied = self._clone_version(path, original, inode, revision, public=public)
+        copied = self._clone_version(context, path, original, inode, revision, public=public)
         if old is not None:
             copied = copied._replace(created_ms=old.created_ms)
         self._tree.contents.add_reference(copied.content)
-        self._tree.put_version(target, copied, revision)
+        self._tree.put_version(context, target, copied, revision)
         return copied
 
     def _copy_directory(
-        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None, amount: Usage
+        self,
+        context: CommandContext,
+        path: str,
+        original: VersionRow,
+        target: ResolvedPath,
+        at: int | None,
+        amount: Usage,
     ) -> VersionRow:
         next_file = self._meta.revision + 1
         # The deletion of the replaced files needs its own revision, which identifies their delete markers.
         deletions = int(target.present is not None and self._meta.format >= Since.VERSION_IDS)
         revision = self._meta.revision = self._meta.revision + max(1, amount.files + deletions)
         if target.present is not None:
-            self._tree.unlink_entry(target, revision)
-        chain = self._tree.create_parents(target, revision)
+            self._tree.unlink_entry(context, target, revision)
+        chain = self._tree.create_parents(context, target, revision)
         top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
-        self._tree.record_name_change(chain[-1])
+        self._tree.record_name_change(context, chain[-1])
         self._tree.version_ids.reset_cache()  # the new directory may be a bucket
         waiting = [(original.inode, top.inode, path)]
         subdirectories = list[tuple[VersionRow, int]]()
@@ -125,7 +141,9 @@ class RenameAndCopyHandler:
                 else:
                     child = paths.join(directory, name)
                     public = at is not None and is_public_at(child, version)
-                    copied = self._clone_version(child, version, self._meta.allocate_inode(), next_file, public=public)
+                    copied = self._clone_version(
+                        context, child, version, self._meta.allocate_inode(), next_file, public=public
+                    )
                     self._add_child_file(to_inode, name, copied, revision)
                     next_file += 1
         quotas = self._tree.quotas
@@ -141,14 +159,16 @@ class RenameAndCopyHandler:
         namespace.add_dirent(self._db, parent, name, copied.inode, name_revision)
         self._tree.quotas.add_usage_to_directories((parent,), Usage(1, copied.size))
 
-    def _clone_version(self, path: str, original: VersionRow, inode: int, revision: int, *, public: bool) -> VersionRow:
+    def _clone_version(
+        self, context: CommandContext, path: str, original: VersionRow, inode: int, revision: int, *, public: bool
+    ) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
         now = self._meta.clock_ms
         metadata = namespace.decode_record(original.metadata).metadata
-        encoded = namespace.encode_record(self._tree.new_record(path, revision, metadata, public=public))
+        encoded = namespace.encode_record(self._tree.new_record(context, path, revision, metadata, public=public))
         return original._replace(inode=inode, rev_from=revision, created_ms=now, modified_ms=now, metadata=encoded)
 
-    def _measure_subtree_or_reject(self, directory: int, at: int | None) -> Usage:
+    def _measure_subtree_or_reject(self, context: CommandContext, directory: int, at: int | None) -> Usage:
         """Return the usage below a directory. Reject the command if there are more entries than it may copy."""
         amount, waiting, maximum = NO_USAGE, [directory], self._meta.rules.copy_entries_max
         do = "copy" if at is None else "restore"
@@ -156,9 +176,9 @@ class RenameAndCopyHandler:
         while waiting:
             inode = waiting.pop()
             if at is not None:
-                self._tree.count_scanned_names_or_reject(inode)
+                self._tree.count_scanned_names_or_reject(context, inode)
             found = self._list_entries_to_copy(inode, at)
-            self._tree.count_copied_entries_or_reject(len(found), rejection)
+            self._tree.count_copied_entries_or_reject(context, len(found), rejection)
             waiting += [version.inode for _, version in found if version.is_directory]
             sizes = [version.size for _, version in found if not version.is_directory]
             amount = amount.plus(Usage(len(sizes), sum(sizes)))

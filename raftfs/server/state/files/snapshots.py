@@ -16,6 +16,7 @@ from raftfs.common.wording import describe_duration
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned, SnapshotNotFound
 from raftfs.server.state.commands import Code, Result, Snapshot, SnapshotCreate, SnapshotDelete
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.snapshot_schedule import (
     next_snapshot_time_ms,
     require_snapshot_lock_allowed,
@@ -112,7 +113,7 @@ class Snapshots:
         self._db = db
         self._meta = meta
 
-    def create(self, command: SnapshotCreate) -> Result:
+    def create(self, _context: CommandContext, command: SnapshotCreate) -> Result:
         self._validate_snapshot_name(command.name)
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
@@ -251,7 +252,7 @@ class Snapshots:
                 "until then, nobody can delete, shorten or unlock it",
             )
 
-    def delete(self, command: SnapshotDelete) -> Result:
+    def delete(self, _context: CommandContext, command: SnapshotDelete) -> Result:
         self._validate_snapshot_name(command.name)
         try:
             existing = find_snapshot(self._db, command.name, self._meta)

@@ -17,6 +17,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands
 from raftfs.server.state.command_properties import Standby
 from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportReplicationLag, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, load_pinned_read_revision
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import (
@@ -123,7 +124,6 @@ def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool =
 class StandbyState:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
-        self.was_initial_copy = False  # true if the last marker change belonged to the initial copy
         self.reload()
 
     def reload(self) -> None:
@@ -221,9 +221,12 @@ class StandbyState:
         store_names_changed(self._db, [(found.inode, self._meta.revision, times.names_changed_ms)])
         record_version_change(self._db, self._meta, times.path, background=True)
 
+    @property
+    def is_in_initial_copy(self) -> bool:
+        return self._stored is None or self._stored.marker.revision is None
+
     def apply_marker_change(self, change: StandbyMarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""
-        self.was_initial_copy = self._stored is None or self._stored.marker.revision is None
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
             [
@@ -266,7 +269,7 @@ class StandbyState:
             )
         self.reload()
 
-    def record_lag(self, command: ReportReplicationLag) -> Result:
+    def record_lag(self, _context: CommandContext, command: ReportReplicationLag) -> Result:
         rules, key = self._meta.rules, (command.source, command.target)
         for name in key:
             _validate_site_name(name, self._meta)

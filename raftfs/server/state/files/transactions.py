@@ -9,9 +9,8 @@ The result contains no paths, so that the response to 1,000 operations stays sma
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
 
-import msgspec
+from msgspec.structs import replace
 
 from raftfs.common.buckets import NULL_ID
 from raftfs.server.state.commands import (
@@ -27,8 +26,10 @@ from raftfs.server.state.commands import (
     Result,
     Transaction,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, require_revision_matches
+from raftfs.server.state.guards import Handler
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import StandbyMarkerChange
 from raftfs.server.state.storage.schema import StateMeta
@@ -41,13 +42,11 @@ from raftfs.server.state.tables.counters import skip_used_numbers
 class TransactionCommandHandler:
     """Applies ``Transaction``. ``execute`` applies one operation and returns its result, even if it is rejected."""
 
-    def __init__(
-        self, tree: FileTree, rows: InsertBuffer, standby: StandbyState, execute: Callable[[Operation], Result]
-    ) -> None:
+    def __init__(self, tree: FileTree, rows: InsertBuffer, standby: StandbyState, execute: Handler) -> None:
         self._tree, self._rows, self._standby, self._execute = tree, rows, standby, execute
         self._db, self._meta = tree.db, tree.meta
 
-    def run(self, command: Transaction) -> Result:
+    def run(self, context: CommandContext, command: Transaction) -> Result:
         maximum = self._meta.rules.transaction_operations_max
         check_range("number of conditions", len(command.conditions), 0, maximum)
         check_range("number of operations", len(command.operations), 0, maximum)
@@ -65,15 +64,11 @@ class TransactionCommandHandler:
                 self._require_precondition(condition)
             except Rejected as rejection:
                 raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
-        self._tree.transaction = command
-        self._tree.searched_rows = 0
-        try:
-            if command.marker is None:
-                return self._apply_operations(command)
-            return self._apply_replicator_transaction(command, command.marker)
-        finally:
-            self._tree.transaction = None
-            self._tree.version_ids.supplied_id = ""
+        context = replace(context, transaction=command)
+        context.progress.searched_rows = 0
+        if command.marker is None:
+            return self._apply_operations(context, command)
+        return self._apply_replicator_transaction(context, command, command.marker)
 
     def _check_version_ids(self, command: Transaction) -> None:
         if not command.version_ids:
@@ -94,17 +89,15 @@ class TransactionCommandHandler:
             if is_current or self._tree.version_ids.is_kept(path, version_id):
                 raise Rejected(Code.ALREADY_EXISTS, f"do[{number}]: {path} already has the version {version_id!r}")
 
-    def _apply_replicator_transaction(self, command: Transaction, change: StandbyMarkerChange) -> Result:
+    def _apply_replicator_transaction(
+        self, context: CommandContext, command: Transaction, change: StandbyMarkerChange
+    ) -> Result:
         """Apply a replicator's transaction, at revisions above the source cluster's: metadata can refer to source
         revisions (as in a versioned bucket), and versions written after a failover must be newer than those."""
         self._standby.validate_marker_change(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
-        self._tree.quotas.are_waived = True
-        try:
-            result = self._apply_operations(command)
-        finally:
-            self._tree.quotas.are_waived = False
+        result = self._apply_operations(replace(context, are_quotas_waived=True), command)
         if self._meta.revision == first:  # nothing has changed
             self._meta.revision = before
         # The marker advances only together with the files, so a replicator resumes exactly where the tree is.
@@ -112,18 +105,20 @@ class TransactionCommandHandler:
             if self._standby.is_read_only and change.marker.is_promoted and not change.is_hidden:
                 # The source may have handed out later revisions, as ETags and version IDs, and fencing tokens.
                 skip_used_numbers(self._db, self._meta, change.marker.revision or 0)
+            context.progress.is_initial_copy = self._standby.is_in_initial_copy
             self._standby.apply_marker_change(change, before, result.operations)
-        return msgspec.structs.replace(result, revision=self._meta.revision)
+        return replace(result, revision=self._meta.revision)
 
-    def _apply_operations(self, command: Transaction) -> Result:
+    def _apply_operations(self, context: CommandContext, command: Transaction) -> Result:
         before, done = dataclasses.replace(self._meta), []
         self._tree.quotas.flush()  # a rollback discards only the changes counted after this
         self._db.execute("SAVEPOINT before_operations")
         packed = self._tree.contents.packs.savepoint()
         self._meta.revision = max(self._meta.revision, command.revision_floor)
         for number, operation in enumerate(command.operations):
-            self._tree.version_ids.supplied_id = command.version_ids[number] if command.version_ids else ""
-            result = self._execute_within_search_limit(operation)
+            if command.version_ids:
+                context = replace(context, supplied_version_id=command.version_ids[number])
+            result = self._execute_within_search_limit(context, operation)
             if result.code >= Code.NOT_FOUND:
                 self._roll_back(before)
                 self._tree.contents.packs.roll_back_to(packed)
@@ -139,13 +134,13 @@ class TransactionCommandHandler:
         self._db.execute("RELEASE before_operations")
         return Result(Code.OK, self._meta.revision, operations=done)
 
-    def _execute_within_search_limit(self, operation: Operation) -> Result:
+    def _execute_within_search_limit(self, context: CommandContext, operation: Operation) -> Result:
         """Each operation may search a long history or move many rows, so from format 6 on their sum has a limit too.
         The first operation always runs."""
-        if self._tree.searched_rows > self._meta.rules.searched_rows_max:
+        if context.progress.searched_rows > self._meta.rules.searched_rows_max:
             detail = "the earlier operations have read or moved too many rows: split the transaction into smaller ones"
             return Result(Code.INVALID, self._meta.revision, detail=detail)
-        return self._execute(operation)
+        return self._execute(context, operation)
 
     def _require_precondition(self, condition: Condition) -> None:
         path = condition.path

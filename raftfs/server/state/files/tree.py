@@ -30,8 +30,8 @@ from raftfs.server.state.commands import (
     SetMetadata,
     SourceFile,
     Stat,
-    Transaction,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.attributes import is_modified_by_old_mount, metadata_after_write, without_stale_ctime
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
@@ -86,32 +86,17 @@ class FileTree:
         self.contents = contents
         self.quotas = quotas
         self._uploads = uploads
-        self.copied_entries = 0  # files, directories and pieces that the current command has copied
-        self.scanned_names = 0  # names that the current command has read to list directories at past revisions
-        self.searched_rows = 0  # history entries, locks and chunks that the current transaction has gone through
-        self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
-        self.transaction: Transaction | None = None  # while its operations are being applied
-        self.is_importing = False  # while a version with ``CommitFile.imported`` is being written
         self.version_ids = VersionIdSource(db, meta)
         self.history_policies = HistoryPolicies(db)
         self.directory_times = DirectoryTimes(db, meta)
         self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
-
-    @property
-    def is_replicating(self) -> bool:
-        """True during a replicator's transaction, whose files are exact copies."""
-        return self.transaction is not None and self.transaction.marker is not None
-
-    @property
-    def is_restoring_backup(self) -> bool:
-        return self.transaction is not None and self.transaction.marker is None and bool(self.transaction.authors)
 
     def clear_directory_cache(self) -> None:
         """Invalidate the cached directory lookups after a directory was moved or removed, or after a rollback."""
         self._chain_cache.clear()
         self.version_ids.reset_cache()
 
-    def make_directory(self, command: MakeDirectory) -> Result:
+    def make_directory(self, context: CommandContext, command: MakeDirectory) -> Result:
         check_path(command.path, self.meta.rules)
         if command.path == paths.ROOT:
             present: VersionRow | None = namespace.current_version(self.db, ROOT_INODE)
@@ -123,12 +108,12 @@ class FileTree:
                 raise Rejected(Code.ALREADY_EXISTS, f"{command.path} already exists")
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         revision = self.meta.allocate_revision()
-        parent = self.create_parents(resolved, revision)[-1]
+        parent = self.create_parents(context, resolved, revision)[-1]
         created = self.add_directory(parent, resolved.name, revision)
-        self.record_name_change(parent)
+        self.record_name_change(context, parent)
         return Result(Code.CREATED, revision, namespace.to_stat(command.path, created))
 
-    def commit_file(self, command: CommitFile) -> Result:
+    def commit_file(self, context: CommandContext, command: CommitFile) -> Result:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
         self.validate_content_fields(command)
@@ -138,13 +123,13 @@ class FileTree:
         if chain is None or command.sources or (chain[-1], name) in self._rows.names:
             self._rows.flush()  # the command may read rows that are still buffered
         elif self._rows.prefetcher.lookup(parent, chain[-1], name) is None and self._can_use_fast_create(command):
-            return self._create_file_fast(command, chain, name)
-        resolved = self.check_commit(command)
+            return self._create_file_fast(context, command, chain, name)
+        resolved = self.check_commit(context, command)
         # Only after the last check: this writes rows and consumes the upload, which a rejected client needs to retry.
         content = self.create_content_from_command(command)
-        return self.commit(command, resolved, content)
+        return self.commit(context, command, resolved, content)
 
-    def check_commit(self, command: CommitFile) -> ResolvedPath:
+    def check_commit(self, context: CommandContext, command: CommitFile) -> ResolvedPath:
         _reject_root(command.path)
         if command.as_key:
             self.require_bucket_of(command.path)
@@ -158,21 +143,23 @@ class FileTree:
             require_condition(namespace.to_stat(command.path, require_existing(command.path, old)), command.condition)
         if command.if_absent and old is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{command.path} already exists")
-        self.check_quota(command.path, resolved, Usage(1, command.size))
-        self.inherit_metadata(command.metadata, command.content_type, old)
+        self.check_quota(context, command.path, resolved, Usage(1, command.size))
+        self.inherit_metadata(context, command.metadata, command.content_type, old)
         for source in command.sources:
             self._check_source(source)
         if command.upload is not None:
             self._uploads.require_upload_size(command.upload, command.size)
         return resolved
 
-    def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
+    def commit(self, context: CommandContext, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
         """Store a new file version with the content id ``content``. ``resolved`` must come from ``check_commit``.
         The version takes over one reference to the content."""
         old, revision = resolved.present, self.meta.allocate_revision()
-        metadata = self.inherit_metadata(command.metadata, command.content_type, old)
+        metadata = self.inherit_metadata(context, command.metadata, command.content_type, old)
         is_modified = old is not None and (command.in_place or is_modified_by_old_mount(metadata, old))
-        record = self.new_record(command.path, revision, metadata, old if is_modified else None, public=command.public)
+        record = self.new_record(
+            context, command.path, revision, metadata, old if is_modified else None, public=command.public
+        )
         new = VersionRow(
             inode=old.inode if old else self.meta.allocate_inode(),
             rev_from=revision,
@@ -185,11 +172,12 @@ class FileTree:
         )
         if command.imported is not None:
             new = new._replace(created_ms=command.imported.created_ms, modified_ms=command.imported.modified_ms)
-        self.put_version(resolved, new, revision)
+        self.put_version(context, resolved, new, revision)
         return Result(resolved.write_result_code, revision, namespace.to_stat(command.path, new))
 
     def new_record(
         self,
+        context: CommandContext,
         path: str,
         revision: int,
         metadata: dict[str, str],
@@ -204,13 +192,13 @@ class FileTree:
         if modified is not None and self.meta.format >= Since.FILE_IDENTITY:
             identity_rev = namespace.to_stat(path, modified).file_id
         public_at = namespace.path_digest(path) if public else b""
-        return VersionRecord(0, metadata, self.version_ids.next_id(path, revision), identity_rev, public_at)
+        return VersionRecord(0, metadata, self.version_ids.next_id(context, path, revision), identity_rev, public_at)
 
     def inherit_metadata(
-        self, given: dict[str, str], content_type: str | None, old: VersionRow | None
+        self, context: CommandContext, given: dict[str, str], content_type: str | None, old: VersionRow | None
     ) -> dict[str, str]:
         """Return the metadata of a file written over ``old``. Reject it if the inherited keys exceed the limits."""
-        if self.meta.format < Since.INHERIT_OWNER or self.is_replicating or self.is_importing:
+        if self.meta.format < Since.INHERIT_OWNER or context.is_replicating or context.is_importing:
             return given
         metadata = metadata_after_write(given, content_type, old)
         if metadata is not given:
@@ -222,12 +210,14 @@ class FileTree:
                 ) from None
         return metadata
 
-    def with_inherited_metadata(self, original: VersionRow, old: VersionRow | None) -> VersionRow:
+    def with_inherited_metadata(
+        self, context: CommandContext, original: VersionRow, old: VersionRow | None
+    ) -> VersionRow:
         """Return ``original`` with any metadata that it inherits when it is copied over the file ``old``."""
         if old is None or old.is_directory:
             return original
         given = namespace.decode_record(original.metadata).metadata
-        metadata = self.inherit_metadata(given, original.content_type, old)
+        metadata = self.inherit_metadata(context, given, original.content_type, old)
         if metadata == given:
             return original
         return original._replace(metadata=namespace.encode_record(VersionRecord(0, metadata)))
@@ -239,13 +229,15 @@ class FileTree:
         needs_file = command.if_match is not None or command.condition is not None
         return command.data is not None and not needs_file and not self.quotas.has_any_quota
 
-    def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
+    def _create_file_fast(
+        self, context: CommandContext, command: CommitFile, chain: tuple[int, ...], name: str
+    ) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
         meta, size = self.meta, command.size
         revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
-        attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
+        attributes = command.metadata and self.inherit_metadata(context, command.metadata, content_type, None)
         content = self.create_content_from_command(command)
-        version_id = self.version_ids.next_id(command.path, revision)
+        version_id = self.version_ids.next_id(context, command.path, revision)
         public_at = namespace.path_digest(command.path) if command.public else b""
         record = namespace.encode_record(VersionRecord(0, attributes, version_id, 0, public_at))
         created_ms = modified_ms = meta.clock_ms
@@ -256,7 +248,7 @@ class FileTree:
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add_usage_to_directories(chain, Usage(1, size))
-        self.record_name_change(chain[-1])
+        self.record_name_change(context, chain[-1])
         written = FileRevision(revision)
         stat = Stat(
             command.path,
@@ -306,13 +298,13 @@ class FileTree:
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
 
-    def remove(self, command: Remove) -> Result:
+    def remove(self, context: CommandContext, command: Remove) -> Result:
         check_path(command.path, self.meta.rules)
         if command.kind not in ("file", "directory", "any"):
             raise Rejected(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
         if command.path == paths.ROOT:
             raise Rejected(Code.INVALID, "the root directory cannot be deleted")
-        if (removed := self._try_remove_file_fast(command)) is not None:
+        if (removed := self._try_remove_file_fast(context, command)) is not None:
             return removed
         self._rows.flush()
         resolved = self.resolve(command.path, parents=False)
@@ -328,7 +320,7 @@ class FileTree:
         if present.is_directory and command.unchanged_since is not None:
             self._require_unchanged_names(command.path, resolved, command.unchanged_since)
         revision = self.meta.allocate_revision()
-        self.unlink_entry(resolved, revision)
+        self.unlink_entry(context, resolved, revision)
         if self.meta.format >= Since.REMOVALS:
             record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
@@ -339,7 +331,7 @@ class FileTree:
         if max(named_at, self.directory_times.last_revision(inode)) > since:
             raise Rejected(Code.NOT_EMPTY, f"directory {path} has been written to since revision {since}")
 
-    def _try_remove_file_fast(self, command: Remove) -> Result | None:
+    def _try_remove_file_fast(self, context: CommandContext, command: Remove) -> Result | None:
         """Delete a file with buffered statements: the fast path of ``remove``. Return None in all other cases."""
         meta, (parent, name) = self.meta, paths.split(command.path)
         chain = self._chain_cache.get(parent)
@@ -354,14 +346,14 @@ class FileTree:
         self.quotas.add_usage_to_directories(chain, Usage(-1, -present.size))
         # This must leave the same rows as ``remove``: what is cached, and so which path runs, differs between members.
         self._rows.retire_name(chain[-1], name, present.inode, named_at, revision, meta.clock_ms)
-        self.record_name_change(chain[-1])
+        self.record_name_change(context, chain[-1])
         if meta.format >= Since.REMOVALS:
             self._rows.add("removal", (revision, command.path))
         if meta.format >= Since.NAME_ENDS:
             self._rows.add("name_end", name_end_row(command.path, Unlinked.FILE, revision))
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 
-    def set_metadata(self, command: SetMetadata) -> Result:
+    def set_metadata(self, context: CommandContext, command: SetMetadata) -> Result:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
         if command.path == paths.ROOT:
@@ -380,7 +372,7 @@ class FileTree:
         merged = {**record.metadata, **command.metadata}
         metadata = {key: value for key, value in merged.items() if value is not None}
         check_metadata(metadata, self.meta.rules)
-        has_stale_mtime = self.has_stale_mtime(present)
+        has_stale_mtime = self.has_stale_mtime(context, present)
         is_same = (content_type, metadata) == (present.content_type, record.metadata)
         if is_same and not (has_stale_mtime and command.metadata.get(MTIME)):
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
@@ -391,9 +383,9 @@ class FileTree:
         changed = present._replace(content_type=content_type)
         return self.replace_record(command.path, changed, replace(record, metadata=metadata))
 
-    def has_stale_mtime(self, entry: VersionRow) -> bool:
+    def has_stale_mtime(self, context: CommandContext, entry: VersionRow) -> bool:
         """Return True if a directory's names have changed since its mtime attribute, if any, was set."""
-        if not entry.is_directory or self.meta.format < Since.DIRECTORY_TIMES or self.is_replicating:
+        if not entry.is_directory or self.meta.format < Since.DIRECTORY_TIMES or context.is_replicating:
             return False
         return names_changed_ms(self.db, entry.inode, entry.rev_from) != 0
 
@@ -459,12 +451,21 @@ class FileTree:
             self._chain_cache[directory] = tuple(chain)
         return tuple(chain), missing
 
-    def check_quota(self, path: str, resolved: ResolvedPath, amount: Usage, source: ResolvedPath | None = None) -> None:
+    def check_quota(
+        self,
+        context: CommandContext,
+        path: str,
+        resolved: ResolvedPath,
+        amount: Usage,
+        source: ResolvedPath | None = None,
+    ) -> None:
         """Reject the command if storing ``amount`` of usage at ``path``, in place of any entry there, would exceed a
         quota. ``source``: the path from which the data is moved, if any."""
         replaced = NO_USAGE if resolved.present is None else self.quotas.usage_of(resolved.present)
         exempt = () if source is None else source.chain
-        self.quotas.check(path, resolved.chain, amount.minus(replaced), self.usage_to_keep(path, resolved), exempt)
+        self.quotas.check(
+            context, path, resolved.chain, amount.minus(replaced), self.usage_to_keep(path, resolved), exempt
+        )
 
     def usage_to_keep(self, path: str, resolved: ResolvedPath) -> Usage:
         """Return the usage that stays in kept versions if the entry at ``path`` is overwritten."""
@@ -481,15 +482,15 @@ class FileTree:
                 return NO_USAGE
         return self.quotas.usage_of(present)
 
-    def record_name_change(self, directory: int) -> None:
-        if not self.is_restoring_backup:  # it restores the directories' times too
+    def record_name_change(self, context: CommandContext, directory: int) -> None:
+        if not context.is_restoring_backup:  # it restores the directories' times too
             self.directory_times.record_change(directory)
 
-    def create_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
+    def create_parents(self, context: CommandContext, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
         """Create the missing ancestors of a path, and return the inodes from the root to its parent."""
         chain = resolved.chain
         for name in resolved.missing:
-            self.record_name_change(chain[-1])
+            self.record_name_change(context, chain[-1])
             chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
         return chain
 
@@ -500,65 +501,71 @@ class FileTree:
         namespace.add_dirent(self.db, parent, name, created.inode, revision)
         return created
 
-    def count_copied_entries_or_reject(self, number: int, rejection: str) -> None:
+    def count_copied_entries_or_reject(self, context: CommandContext, number: int, rejection: str) -> None:
         """Add ``number`` to the count of copied entries. If the limit is exceeded, reject the command with the message
         ``rejection``: every node must apply the whole command in a single transaction."""
-        self.copied_entries += number
-        if self.copied_entries > self.meta.rules.copy_entries_max:
+        context.progress.copied_entries += number
+        if context.progress.copied_entries > self.meta.rules.copy_entries_max:
             raise Rejected(Code.INVALID, rejection)
 
-    def count_scanned_names_or_reject(self, directory: int) -> None:
+    def count_scanned_names_or_reject(self, context: CommandContext, directory: int) -> None:
         """Call this before listing a directory at a past revision, which also reads its names of all other times."""
         if self.meta.format < Since.BOUNDED_STEPS:
             return
         maximum = self.meta.rules.scanned_names_max
-        self.scanned_names += namespace.count_names_ever(self.db, directory, maximum - self.scanned_names + 1)
-        if self.scanned_names > maximum:
+        context.progress.scanned_names += namespace.count_names_ever(
+            self.db, directory, maximum - context.progress.scanned_names + 1
+        )
+        if context.progress.scanned_names > maximum:
             raise Rejected(
                 Code.TOO_MANY_NAMES,
                 f"cannot restore a directory at once if its history has more than {maximum} names: restore its "
                 "entries one by one, as `raftfs history restore` does",
             )
 
-    def count_searched_rows(self, number: int) -> None:
+    def count_searched_rows(self, context: CommandContext, number: int) -> None:
         """Count rows that one operation may go through, but all operations of a transaction together may not."""
         if self.meta.format >= Since.BOUNDED_STEPS:
-            self.searched_rows += number
+            context.progress.searched_rows += number
 
-    def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
+    def put_version(self, context: CommandContext, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary. The caller provides the reference
         to the new content; the replaced version takes its own into ``version_past``."""
         if resolved.present is not None:
             self.quotas.add_usage_to_directories(resolved.chain, Usage(0, new.size - resolved.present.size))
             namespace.replace_version(self.db, new, self.meta.clock_ms)
             return
-        chain = self.create_parents(resolved, revision)
+        chain = self.create_parents(context, resolved, revision)
         self.quotas.add_usage_to_directories(chain, Usage(1, new.size))
         self._rows.add("version", new)
         self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
         self._rows.names.add((chain[-1], resolved.name))
-        self.record_name_change(chain[-1])
+        self.record_name_change(context, chain[-1])
 
-    def link_entry(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
+    def link_entry(self, context: CommandContext, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Put the unlinked inode of ``new`` at the resolved path, creating parents and updating quota usage."""
-        chain = self.create_parents(resolved, revision)
+        chain = self.create_parents(context, resolved, revision)
         self.quotas.add_usage_to_directories(chain, self.quotas.usage_of(new))
         namespace.add_dirent(self.db, chain[-1], resolved.name, new.inode, revision)
-        self.record_name_change(chain[-1])
+        self.record_name_change(context, chain[-1])
 
     def keeps_bucket_configuration(self, path: str, entry: VersionRow) -> bool:
         """Return True if putting ``entry`` at ``path`` must leave the configuration of the bucket there alone."""
         return entry.is_directory and self.meta.format >= Since.BUCKETS and is_bucket_path(path)
 
-    def relink_entry(self, resolved: ResolvedPath, entry: VersionRow, wanted: VersionRow, revision: int) -> VersionRow:
+    def relink_entry(
+        self, context: CommandContext, resolved: ResolvedPath, entry: VersionRow, wanted: VersionRow, revision: int
+    ) -> VersionRow:
         """Like ``link_entry``, but a directory gets the record of ``wanted`` if that differs. Return its version."""
         if wanted != entry:
             entry = wanted._replace(rev_from=revision)
             namespace.replace_version(self.db, entry, self.meta.clock_ms)
-        self.link_entry(resolved, entry, revision)
+        self.link_entry(context, resolved, entry, revision)
         return entry
 
-    def unlink_entry(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
+    def unlink_entry(
+        self, context: CommandContext, resolved: ResolvedPath, revision: int, *, moved: bool = False
+    ) -> None:
         """Unlink the entry at a path, because it is removed or ``moved`` to another name. This frees nothing: the
         inode and everything below it stay live until the name is pruned."""
         assert resolved.present is not None
@@ -566,7 +573,7 @@ class FileTree:
         namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
         if self.meta.format >= Since.NAME_ENDS:
             record_name_end(self.db, resolved.path, resolved.present, revision)
-        self.record_name_change(resolved.chain[-1])
+        self.record_name_change(context, resolved.chain[-1])
         if resolved.present.is_directory:
             self.clear_directory_cache()
 

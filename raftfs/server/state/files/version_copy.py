@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from raftfs.common.protocol.object_metadata import metadata_for_copy
 from raftfs.server.state.commands import AppliedOperation, Code, CopySource, CopyVersion, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import Removal
@@ -17,10 +18,10 @@ from raftfs.server.state.rejections import Rejected, check_content_type, check_m
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 
-FindVersions: TypeAlias = Callable[[str, Collection[str]], dict[str, FoundVersion]]
+FindVersions: TypeAlias = Callable[[CommandContext, str, Collection[str]], dict[str, FoundVersion]]
 
 
-def copy_version(tree: FileTree, find_versions: FindVersions, command: CopyVersion) -> Result:
+def copy_version(tree: FileTree, find_versions: FindVersions, context: CommandContext, command: CopyVersion) -> Result:
     file = command.file
     source = command.source
     rules = tree.meta.rules
@@ -30,7 +31,7 @@ def copy_version(tree: FileTree, find_versions: FindVersions, command: CopyVersi
     if file.size or file.data is not None or file.upload is not None or file.imported is not None:
         raise Rejected(Code.INVALID, "a copy has no size, content or times of its own")
 
-    original = _require_source(tree, find_versions, source)
+    original = _require_source(tree, find_versions, context, source)
     assert original.content is not None, "it is a file"
     stat = namespace.to_stat(source.path, original)
     if source.revision not in (None, stat.revision):
@@ -45,23 +46,25 @@ def copy_version(tree: FileTree, find_versions: FindVersions, command: CopyVersi
     file = replace(file, size=stat.size, metadata=metadata)
     if not command.replace_metadata:
         file = replace(file, content_type=stat.content_type)
-    resolved = tree.check_commit(file)
+    resolved = tree.check_commit(context, file)
 
     version_id = tree.version_ids.shown_id(source.path, original)
     tree.contents.add_reference(original.content)
-    result = tree.commit(file, resolved, original.content)
+    result = tree.commit(context, file, resolved, original.content)
     # Without the source's metadata, which erasure would have to find in the stored result.
     copied = AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision, version_id)
     return replace(result, operations=[copied])
 
 
-def _require_source(tree: FileTree, find_versions: FindVersions, source: CopySource) -> VersionRow:
+def _require_source(
+    tree: FileTree, find_versions: FindVersions, context: CommandContext, source: CopySource
+) -> VersionRow:
     if not source.version_id:
         present = namespace.find(tree.db, source.path)
         if present is None or present.is_directory:
             raise Rejected(Code.NOT_FOUND, f"there is no file {source.path}")
         return present
-    found = find_versions(source.path, [source.version_id]).get(source.version_id)
+    found = find_versions(context, source.path, [source.version_id]).get(source.version_id)
     if found is None or isinstance(found.entry, Removal):
         raise Rejected(Code.NOT_FOUND, f"{source.path} has no version {source.version_id!r}")
     if source.must_be_current and found.entry.until is not None:

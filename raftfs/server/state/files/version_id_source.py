@@ -10,7 +10,8 @@ from blake3 import blake3
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of
 from raftfs.compatibility.formats import Since
-from raftfs.server.state.commands import Envelope, Transaction
+from raftfs.server.state.commands import Command, Transaction
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.tables.namespace import VersionRow, decode_record
 from raftfs.server.state.version_tables.history_policies import load_bucket_deletion
@@ -26,8 +27,6 @@ class VersionIdSource:
         self._db = db
         self._meta = meta
         self._cache: dict[str, Versioning] = {}  # by bucket
-        self.envelope: Envelope | None = None  # of the command being applied
-        self.supplied_id = ""  # for the operation being applied; see ``Transaction.version_ids``
 
     def reset_cache(self) -> None:
         self._cache.clear()
@@ -54,17 +53,17 @@ class VersionIdSource:
             return ""
         return self.versioning(path).version_id(decode_record(version.metadata).version_id, origin_of(version))
 
-    def next_id(self, path: str, revision: int, *, is_marker: bool = False) -> str:
+    def next_id(self, context: CommandContext, path: str, revision: int, *, is_marker: bool = False) -> str:
         """Return the ID to store for the version or marker that ``path`` gets at ``revision``; "" for none."""
-        if self._meta.format < Since.VERSION_IDS or self.supplied_id:
-            return self.supplied_id
+        if self._meta.format < Since.VERSION_IDS or context.supplied_version_id:
+            return context.supplied_version_id
         status = self.versioning(path).status
         if status == "Enabled":
-            return self.generate(revision)
+            return self.generate(context, revision)
         if status == "Suspended":
             return NULL_ID
         # The revisions at which the source enables versioning later cannot be compared with a standby's.
-        return NULL_ID if self._is_copy() and not is_marker else ""
+        return NULL_ID if _is_copy(context.envelope.command) and not is_marker else ""
 
     def is_kept(self, path: str, version_id: str) -> bool:
         """Return True if a kept version or marker of the path's present bucket has exactly this ID."""
@@ -75,14 +74,13 @@ class VersionIdSource:
         """Return True if the row's bucket was deleted, and a new one with versioning has its name."""
         return row.until <= load_bucket_deletion(self._db, row.path) and self.versioning(row.path).status is not None
 
-    def generate(self, revision: int) -> str:
+    def generate(self, context: CommandContext, revision: int) -> str:
         """Return a new ID. A cluster that was restored from older disks repeats revisions and state hashes, but its
         commands have other times and idempotency keys."""
-        assert self.envelope is not None
-        seed = msgspec.msgpack.encode((self._meta.state_hash, self.envelope.time_ms, self.envelope.key))
-        return make_version_id(revision, blake3(seed).digest(), has_alias=not self._is_copy())
+        seed = msgspec.msgpack.encode((self._meta.state_hash, context.envelope.time_ms, context.envelope.key))
+        return make_version_id(revision, blake3(seed).digest(), has_alias=not _is_copy(context.envelope.command))
 
-    def _is_copy(self) -> bool:
-        """Return True if the command copies another cluster's files, whose decimal IDs are not our revisions."""
-        command = self.envelope and self.envelope.command
-        return type(command) is Transaction and (command.marker is not None or bool(command.authors))
+
+def _is_copy(command: Command) -> bool:
+    """Return True if the command copies another cluster's files, whose decimal IDs are not our revisions."""
+    return type(command) is Transaction and (command.marker is not None or bool(command.authors))

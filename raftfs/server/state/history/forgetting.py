@@ -22,6 +22,7 @@ from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.standby import StandbyState
@@ -85,7 +86,7 @@ class VersionForgetter:
         self._tree, self._standby = tree, standby
         self._db, self._meta = tree.db, tree.meta
 
-    def forget(self, command: Forget) -> Result:
+    def forget(self, context: CommandContext, command: Forget) -> Result:
         path, rules = command.path, self._meta.rules
         check_path(path, rules)
         check_range("number of revisions", len(command.revisions), 1, rules.forget_revisions_max)
@@ -97,7 +98,7 @@ class VersionForgetter:
         if command.if_absent and resolved is not None and resolved.present is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} exists")
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
-        seek = self._find_search_start(path, requested)
+        seek = self._find_search_start(context, path, requested)
         bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX), seek)
         past = PathHistory(self._db, self._meta.revision)
         forgotten = {each: found for each in requested if (found := find_forgotten_entry(self._db, path, each))}
@@ -111,7 +112,7 @@ class VersionForgetter:
         ]
         before = self._meta.revision
         # The last step that can reject, and the first that writes. Afterwards no forgotten version is current.
-        result = self._restore_previous(command, resolved, requested, past)
+        result = self._restore_previous(context, command, resolved, requested, past)
         if self._meta.revision != before and bindings and bindings[0].until == INTEGER_MAX:
             bindings[0] = bindings[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
         done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
@@ -136,7 +137,7 @@ class VersionForgetter:
         last = {(span.version.inode, span.revision): span for span in reversed(spans)}
         for span in list(last.values()):
             last |= {(span.version.inode, each.revision): each for each in self._versions_from_same_command(span)}
-        detail = self._forget_versions(path, last.values())
+        detail = self._forget_versions(context, path, last.values())
         return msgspec.structs.replace(result, operations=[done[revision] for revision in sorted(done)], detail=detail)
 
     def _resolve(self, path: str) -> ResolvedPath | None:
@@ -146,9 +147,9 @@ class VersionForgetter:
         except Rejected:
             return None
 
-    def _find_search_start(self, path: str, requested: frozenset[int]) -> int:
+    def _find_search_start(self, context: CommandContext, path: str, requested: frozenset[int]) -> int:
         """Return a revision from which on no new binding of the path has a requested entry."""
-        if not is_searched_by_kept_rows(self._db, path, self._meta.rules, self._tree.revision_before_command):
+        if not is_searched_by_kept_rows(self._db, path, self._meta.rules, context.progress.revision_before_step):
             return INTEGER_MAX
         last = 0
         for revision in requested:
@@ -175,7 +176,12 @@ class VersionForgetter:
         return found, True
 
     def _restore_previous(
-        self, command: Forget, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
+        self,
+        context: CommandContext,
+        command: Forget,
+        resolved: ResolvedPath | None,
+        requested: frozenset[int],
+        past: PathHistory,
     ) -> Result:
         """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
         path = command.path
@@ -191,11 +197,11 @@ class VersionForgetter:
         self._standby.require_path_writable(path)
         remaining = next((one for one in history if one.revision not in requested), None)
         if isinstance(remaining, VersionSpan) and not self._stays_deleted(command, remaining, past):
-            return self._reinstate_previous_version(path, resolved, remaining)
+            return self._reinstate_previous_version(context, path, resolved, remaining)
         if present is None:
             return unchanged
         revision = self._meta.allocate_revision()
-        self._tree.unlink_entry(resolved, revision)
+        self._tree.unlink_entry(context, resolved, revision)
         add_forgotten_version(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
@@ -234,19 +240,21 @@ class VersionForgetter:
                     "versions at once",
                 )
 
-    def _reinstate_previous_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
+    def _reinstate_previous_version(
+        self, context: CommandContext, path: str, resolved: ResolvedPath, old: VersionSpan
+    ) -> Result:
         """Make an old version current again, under a new inode, because the later ones are being forgotten."""
         if not old.is_kept:  # a kept version is counted already, and deleting must not fail
-            self._tree.check_quota(path, resolved, Usage(1, old.version.size))
+            self._tree.check_quota(context, path, resolved, Usage(1, old.version.size))
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
-            self._tree.unlink_entry(resolved, revision)
+            self._tree.unlink_entry(context, resolved, revision)
         # With its old inode, the version would also appear at the revisions at which it was not current.
         restored = old.version._replace(inode=self._meta.allocate_inode())
         self._tree.contents.add_reference(restored.content)
         namespace.add_version(self._db, restored)
         keep_author(self._db, restored.rev_from)
-        self._tree.link_entry(resolved, restored, revision)
+        self._tree.link_entry(context, resolved, restored, revision)
         assert old.until is not None, "it was not there"
         # The position of an imported version can lie among the revisions of an older one, which it would then hide.
         is_imported = find_import_address(self._db, path, origin_of(old.version)) is not None
@@ -288,7 +296,7 @@ class VersionForgetter:
         )
         return [_VersionAtPath(span.binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
-    def _forget_versions(self, path: str, spans: Iterable[_VersionAtPath]) -> str:
+    def _forget_versions(self, context: CommandContext, path: str, spans: Iterable[_VersionAtPath]) -> str:
         """Hide the versions from the path's history, and delete them now or leave that to pruning. A version whose file
         was renamed stays in the new path's history. Return a warning if a snapshot retains a version, else ""."""
         detail = ""
@@ -312,7 +320,7 @@ class VersionForgetter:
                 enqueue_version_for_erasure(self._db, self._meta, span.version, until)
                 add_forgotten_version(self._db, path, span.revision, until, inode=inode)
             if protection is Protection.SNAPSHOT:
-                is_named = token_has_role(self._db, self._meta.token, "reader", paths.ROOT)
+                is_named = token_has_role(self._db, context.token, "reader", paths.ROOT)
                 snapshot = f"snapshot {protections.name_snapshot(row)!r}" if is_named else "a snapshot"
                 detail = (
                     f"revision {span.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"

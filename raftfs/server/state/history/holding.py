@@ -6,6 +6,7 @@ import sqlite3
 
 from raftfs.errors import Pruned
 from raftfs.server.state.commands import Code, ReadHold, Result, SetReadHolds
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.snapshots import delete_snapshot, require_revision_not_pruned
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.listing import TreeView
@@ -39,7 +40,7 @@ class ReadHoldRecorder:
         self._db = tree.db
         self._meta = tree.meta
 
-    def set(self, command: SetReadHolds) -> Result:
+    def set(self, _context: CommandContext, command: SetReadHolds) -> Result:
         self._validate([*command.added, *command.released])
         # Additions come first, because a released hold may be what keeps their revision readable.
         for hold in command.added:

@@ -22,6 +22,7 @@ from contextlib import closing
 
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Prune, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
@@ -104,11 +105,11 @@ class HistoryPruner:
         self._quotas = quotas
         self._tracker = tracker
 
-    def prune(self, _command: Prune) -> Result:
+    def prune(self, context: CommandContext, _command: Prune) -> Result:
         rules = self._meta.rules
         # Both precede the step, which reads the snapshots, the cursors and the keeping jobs' limit once.
         expired = self._snapshots.delete_expired_snapshots()
-        kept = self._tracker.prune()
+        kept = self._tracker.prune(context)
         step = _PruneStep(self._db, self._meta, self._contents, self._quotas)
         # The steps share one budget, so their order decides what an entry deletes, and is part of the data format.
         step.delete_unreferenced_contents()

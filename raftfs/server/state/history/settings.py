@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetSettings
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.snapshot_schedule import require_valid_schedule
 from raftfs.server.state.files.snapshots import Snapshots
 from raftfs.server.state.rejections import Rejected, check_range
@@ -19,7 +20,7 @@ class SettingsCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, snapshots: Snapshots) -> None:
         self._db, self._meta, self._snapshots = db, meta, snapshots
 
-    def set(self, command: SetSettings) -> Result:
+    def set(self, _context: CommandContext, command: SetSettings) -> Result:
         known = self._meta.rules.settings
         for name, value in command.values.items():
             if name not in known:

@@ -15,6 +15,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.bucket_replacement import find_deleted_bucket, with_configuration_of
 from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, is_public_at, require_target_replaceable
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
@@ -36,12 +37,15 @@ class Undeleter:
     """``check_subtree`` rejects putting an entry, as of a revision (None: now), at a path under object lock."""
 
     def __init__(
-        self, tree: FileTree, copier: RenameAndCopyHandler, check_subtree: Callable[[str, VersionRow, int | None], None]
+        self,
+        tree: FileTree,
+        copier: RenameAndCopyHandler,
+        check_subtree: Callable[[CommandContext, str, VersionRow, int | None], None],
     ) -> None:
         self._tree, self._copier, self._check_subtree = tree, copier, check_subtree
         self._db, self._meta = tree.db, tree.meta
 
-    def undelete(self, command: Undelete) -> Result:
+    def undelete(self, context: CommandContext, command: Undelete) -> Result:
         target = command.path if command.target is None else command.target
         check_path(command.path, self._meta.rules)
         check_path(target, self._meta.rules)
@@ -50,7 +54,7 @@ class Undeleter:
         retained = self._find_imported_version(command)
         if retained is None:
             try:
-                return self._restore(command, target)
+                return self._restore(context, command, target)
             except Pruned as error:
                 if (retained := self._find_retained_version(command)) is None:
                     detail = add_pruning_notice(self._db, command.path, error.detail)
@@ -58,7 +62,7 @@ class Undeleter:
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, retained, target, resolved.present, replace=command.replace)
         restored = self._copier.copy_entry_within_quota(
-            target, retained, resolved, public=is_public_at(target, retained)
+            context, target, retained, resolved, public=is_public_at(target, retained)
         )
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
@@ -80,9 +84,9 @@ class Undeleter:
         bucket = resolved.present or find_deleted_bucket(self._db, resolved.name)
         return found if bucket is None else with_configuration_of(bucket, found, self._meta.format)
 
-    def _restore(self, command: Undelete, target: str) -> Result:
+    def _restore(self, context: CommandContext, command: Undelete, target: str) -> Result:
         if command.revision is None:
-            revision = self._last_revision_before_removal(command.path)
+            revision = self._last_revision_before_removal(context, command.path)
         else:
             check_range("revision", command.revision, 0, self._meta.revision)
             revision = effective_read_revision(self._db, command.revision)
@@ -92,28 +96,28 @@ class Undeleter:
         )
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, found, target, resolved.present, replace=command.replace)
-        removed = self._find_removed_name(command.path, revision) if self._caller_may_write(command.path) else None
+        removed = (
+            self._find_removed_name(command.path, revision) if self._caller_may_write(context, command.path) else None
+        )
         is_in_place = resolved.present is not None or target == command.path
         wanted = self._with_last_configuration(found, target, resolved) if is_in_place else found
         if removed is None:
-            self._check_subtree(target, found, revision)
+            self._check_subtree(context, target, found, revision)
             restored = self._copier.copy_entry_within_quota(
-                target, wanted, resolved, revision, public=is_public_at(target, found)
+                context, target, wanted, resolved, revision, public=is_public_at(target, found)
             )
         else:
-            self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
-            self._check_subtree(target, found, None)
-            restored = self._relink_removed_entry(found, wanted, removed, resolved)
+            self._tree.check_quota(context, target, resolved, self._tree.quotas.usage_of(found))
+            self._check_subtree(context, target, found, None)
+            restored = self._relink_removed_entry(context, found, wanted, removed, resolved)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
-    def _caller_may_write(self, path: str) -> bool:
+    def _caller_may_write(self, context: CommandContext, path: str) -> bool:
         if self._meta.format < Since.OWNERS:
             return True
-        return token_has_role(self._db, self._meta.token, "writer", path) and not overlaps_replicated_paths(
-            self._db, path
-        )
+        return token_has_role(self._db, context.token, "writer", path) and not overlaps_replicated_paths(self._db, path)
 
-    def _last_revision_before_removal(self, path: str) -> int:
+    def _last_revision_before_removal(self, context: CommandContext, path: str) -> int:
         """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
         if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
@@ -124,7 +128,7 @@ class Undeleter:
                 raise Rejected(
                     Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
                 )
-            self._tree.count_searched_rows(1)
+            self._tree.count_searched_rows(context, 1)
             if binding is not None and binding.until != INTEGER_MAX:
                 if is_exact and last_revision_before_command(self._db, binding.until) < binding.since:
                     continue  # one command created and removed it, so it was never visible
@@ -162,11 +166,16 @@ class Undeleter:
         return directory.inode, name, rev_from
 
     def _relink_removed_entry(
-        self, found: VersionRow, wanted: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath
+        self,
+        context: CommandContext,
+        found: VersionRow,
+        wanted: VersionRow,
+        removed: tuple[int, str, int],
+        resolved: ResolvedPath,
     ) -> VersionRow:
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
-            self._tree.unlink_entry(resolved, revision)
+            self._tree.unlink_entry(context, resolved, revision)
         # Otherwise pruning the old name would delete the inode that is now live again.
         self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", removed)
-        return self._tree.relink_entry(resolved, found, wanted, revision)
+        return self._tree.relink_entry(context, resolved, found, wanted, revision)

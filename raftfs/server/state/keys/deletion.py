@@ -6,12 +6,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting
 from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import AppliedOperation, Code, KeyDeletion, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Handler
@@ -95,24 +98,26 @@ class KeyDeleter:
         self._directories = ImplicitDirectories(tree)
         self._work = 0  # in searched rows; it must not depend on caches or buffers, which differ between members
 
-    def delete(self, command: c.DeleteKeys) -> Result:
+    def delete(self, context: CommandContext, command: c.DeleteKeys) -> Result:
         rules = self._meta.rules
         check_range("number of keys", len(command.keys), 1, rules.transaction_operations_max)
         outcomes: list[_Outcome] = []
         for group in group_versions(command.keys):
-            self._tree.searched_rows = 0
+            context.progress.searched_rows = 0
             try:
-                outcomes += self._delete_group(group, bypass_governance=command.bypass_governance)
+                outcomes += self._delete_group(context, group, bypass_governance=command.bypass_governance)
             except Rejected as rejection:
                 outcomes += [_Outcome(rejection.code, rejection.detail)] * len(group)
-            self._work += group[0].path.count("/") + self._tree.searched_rows * rules.key_step_cost_rows
+            self._work += group[0].path.count("/") + context.progress.searched_rows * rules.key_step_cost_rows
             # A tree can use up the bounds of object lock and of kept versions by itself.
             if self._work >= rules.searched_rows_max or group[0].recursive:
                 break
         operations = [AppliedOperation(one.code, False, one.inode, 0, one.revision, one.version_id) for one in outcomes]
         return Result(Code.OK, self._meta.revision, operations=operations, details=[one.detail for one in outcomes])
 
-    def _delete_group(self, group: list[KeyDeletion], *, bypass_governance: bool) -> list[_Outcome]:
+    def _delete_group(
+        self, context: CommandContext, group: list[KeyDeletion], *, bypass_governance: bool
+    ) -> list[_Outcome]:
         key = group[0]
         check_path(key.path, self._meta.rules)
         self._tree.require_bucket_of(key.path)
@@ -120,16 +125,16 @@ class KeyDeleter:
             self._require_unversioned(key.path)
         before = self._meta.revision
         if names_file_version(key):
-            outcomes = self._delete_versions(group, bypass_governance=bypass_governance)
+            outcomes = self._delete_versions(context, group, bypass_governance=bypass_governance)
         else:
-            outcomes = [self._delete_current(key)]
+            outcomes = [self._delete_current(context, key)]
         if self._meta.revision != before:  # only by a change of the entry at the path, whose parent therefore exists
-            self._remove_empty_parents(key.path)
+            self._remove_empty_parents(context, key.path)
         return outcomes
 
-    def _step(self, path: str, command: c.Command) -> Result:
+    def _step(self, context: CommandContext, path: str, command: c.Command) -> Result:
         self._work += self._meta.rules.key_step_cost_rows + path.count("/")
-        return self._run_step(command)
+        return self._run_step(context, command)
 
     def _is_versioned(self, path: str) -> bool:
         return self._tree.version_ids.versioning(path).status is not None
@@ -145,7 +150,7 @@ class KeyDeleter:
 
     # Current objects
 
-    def _delete_current(self, key: KeyDeletion) -> _Outcome:
+    def _delete_current(self, context: CommandContext, key: KeyDeletion) -> _Outcome:
         if key.version_id is not None:  # a directory has no versions
             return _Outcome()
         if key.is_directory or key.condition is not None:
@@ -153,10 +158,10 @@ class KeyDeleter:
             if present is None:
                 return _Outcome()
             if key.is_directory and not key.recursive:
-                return self._delete_directory_key(key, present)
-        result = self._step(key.path, tree_removal(key) if key.recursive else c.Remove(key.path, "file"))
+                return self._delete_directory_key(context, key, present)
+        result = self._step(context, key.path, tree_removal(key) if key.recursive else c.Remove(key.path, "file"))
         if result.code is Code.NOT_FOUND and self._is_versioned(key.path) and not key.recursive:
-            return self._add_delete_marker(key.path)
+            return self._add_delete_marker(context, key.path)
         if result.code in _NO_SUCH_KEY:
             return _Outcome()
         return _Outcome(result.code, result.detail, result.marker_id)
@@ -173,19 +178,15 @@ class KeyDeleter:
             require_condition(namespace.to_stat(key.path, present), key.condition)
         return present
 
-    def _add_delete_marker(self, path: str) -> _Outcome:
+    def _add_delete_marker(self, context: CommandContext, path: str) -> _Outcome:
         """A marker is the end of a name in the history, so it takes a file, which no read and no quota ever sees."""
         operations: list[c.Operation] = [c.CommitFile(path, 0, b"", as_key=True), c.Remove(path, "file")]
-        self._tree.quotas.are_waived = True
-        try:
-            result = self._step(path, c.Transaction([], operations))
-        finally:
-            self._tree.quotas.are_waived = False
+        result = self._step(replace(context, are_quotas_waived=True), path, c.Transaction([], operations))
         if result.code is not Code.OK:
             return _Outcome(result.code, result.detail)
         return _Outcome(version_id=result.operations[-1].version_id)
 
-    def _delete_directory_key(self, key: KeyDeletion, directory: VersionRow) -> _Outcome:
+    def _delete_directory_key(self, context: CommandContext, key: KeyDeletion, directory: VersionRow) -> _Outcome:
         """A directory with entries or settings stays, but loses the attributes that made it a key. An empty one without
         attributes is removed even with its settings, or its bucket could never be emptied."""
         path = key.path
@@ -202,25 +203,29 @@ class KeyDeleter:
             raise Rejected(Code.FORBIDDEN, f"{path} has a quota, so deleting it requires admin:{parent}")
         else:
             step = c.Remove(path, "directory")
-        result = self._step(path, step)
+        result = self._step(context, path, step)
         return _Outcome(result.code, result.detail)
 
     # Versions
 
-    def _delete_versions(self, group: list[KeyDeletion], *, bypass_governance: bool) -> list[_Outcome]:
+    def _delete_versions(
+        self, context: CommandContext, group: list[KeyDeletion], *, bypass_governance: bool
+    ) -> list[_Outcome]:
         path = group[0].path
         self._rows.flush()
-        found = self._versions.find(path, [key.version_id for key in group if key.version_id])
-        outcomes = [self._examine(key, found.get(key.version_id or ""), bypass_governance) for key in group]
+        found = self._versions.find(context, path, [key.version_id for key in group if key.version_id])
+        outcomes = [self._examine(context, key, found.get(key.version_id or ""), bypass_governance) for key in group]
         ids = [one.version_id for one in outcomes if one.code is Code.OK and one.version_id]
         if ids:
             forget = c.Forget(path, [], bypass_governance=bypass_governance, version_ids=ids, gaps=group[0].gaps)
-            result = self._step(path, forget)
+            result = self._step(context, path, forget)
             if result.code >= Code.NOT_FOUND:
                 raise Rejected(result.code, result.detail)
         return outcomes
 
-    def _examine(self, key: KeyDeletion, found: FoundVersion | None, bypass_governance: bool) -> _Outcome:
+    def _examine(
+        self, context: CommandContext, key: KeyDeletion, found: FoundVersion | None, bypass_governance: bool
+    ) -> _Outcome:
         """Return the outcome of deleting a version. One that ``Forget`` would reject must not fail the others."""
         assert key.version_id is not None
         if found is None:
@@ -235,22 +240,24 @@ class KeyDeleter:
         try:
             if key.condition is not None:
                 require_condition(namespace.to_stat(key.path, entry.version), key.condition)
-            self._require_unlocked(key.path, found, bypass_governance)
+            self._require_unlocked(context, key.path, found, bypass_governance)
         except Rejected as rejection:
             return _Outcome(rejection.code, rejection.detail)
         return _Outcome(version_id=key.version_id, inode=entry.version.inode, revision=entry.revision)
 
-    def _require_unlocked(self, path: str, found: FoundVersion, bypass_governance: bool) -> None:
+    def _require_unlocked(
+        self, context: CommandContext, path: str, found: FoundVersion, bypass_governance: bool
+    ) -> None:
         self._work += len(found.revisions)
         if self._work > 2 * self._meta.rules.searched_rows_max:  # by repeating an ID; ``Forget`` checks it anyway
             return
         for revision in sorted(found.revisions):
             for row in rows_of_revision(self._db, path, revision):
-                self._locks.require_deletable(row, bypass_governance=bypass_governance)
+                self._locks.require_deletable(context, row, bypass_governance=bypass_governance)
 
     # Directories
 
-    def _remove_empty_parents(self, path: str) -> None:
+    def _remove_empty_parents(self, context: CommandContext, path: str) -> None:
         if path.count("/") > self._meta.rules.key_components_max:
             return
         _root, _bucket, *inodes = self._tree.parent_chain(path)
@@ -261,4 +268,4 @@ class KeyDeleter:
             path, _ = paths.split(path)
             if not self._directories.is_disposable(path, namespace.current_version(self._db, inode)):
                 return
-            self._step(path, c.Remove(path, "directory"))
+            self._step(context, path, c.Remove(path, "directory"))

@@ -8,6 +8,7 @@ from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands as c
 from raftfs.server.state.commands import Code, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.object_conditions import require_condition
 from raftfs.server.state.files.tree import FileTree, require_existing, require_revision_matches
 from raftfs.server.state.guards import Handler
@@ -16,7 +17,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
 
 
-def put_directory_key(tree: FileTree, run_step: Handler, command: c.PutDirectoryKey) -> Result:
+def put_directory_key(tree: FileTree, run_step: Handler, context: CommandContext, command: c.PutDirectoryKey) -> Result:
     path = command.path
     check_path(path, tree.meta.rules)
     tree.require_bucket_of(path)
@@ -30,7 +31,7 @@ def put_directory_key(tree: FileTree, run_step: Handler, command: c.PutDirectory
     if present is not None and tree.meta.format >= Since.DIRECTORY_OWNERSHIP:
         metadata = ownership_of(namespace.decode_record(present.metadata).metadata) | metadata
     attributes = replacing_attributes(path, present, metadata, is_public=command.public)
-    result = run_step(c.Transaction([], [create, *attributes]))
+    result = run_step(context, c.Transaction([], [create, *attributes]))
     if result.code is not Code.OK:
         return result
     stored = namespace.current_version(tree.db, result.operations[-1].inode)

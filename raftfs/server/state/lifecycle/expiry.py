@@ -6,13 +6,15 @@ never makes an older version current, and requests no secure erasure, which scan
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from raftfs.common import paths
-from raftfs.server.state.commands import AppliedOperation, Author, Code, Command, Expire, Remove, Result, Stat
+from raftfs.server.state.commands import AppliedOperation, Author, Code, Expire, Remove, Result, Stat
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.guards import Handler
 from raftfs.server.state.history.forgetting import archive_removed_file
 from raftfs.server.state.lifecycle.implicit_directories import ImplicitDirectories
 from raftfs.server.state.lifecycle.purges import record_purge
@@ -36,15 +38,11 @@ from raftfs.server.state.version_tables.pruning_cursors import restart_revision
 class Expirer:
     """``execute`` applies a command with all its checks and events, and returns its result even if it is rejected."""
 
-    def __init__(
-        self, tree: FileTree, rows: InsertBuffer, table: LifecycleTable, execute: Callable[[Command], Result]
-    ) -> None:
+    def __init__(self, tree: FileTree, rows: InsertBuffer, table: LifecycleTable, execute: Handler) -> None:
         self._tree, self._rows, self._table, self._execute = tree, rows, table, execute
         self._db, self._meta = tree.db, tree.meta
-        self.authors_of_changes: list[Author] = []  # of the last command, in order
-        self.purging_author = LIFECYCLE  # of the last command's deletions of old versions
 
-    def expire(self, command: Expire) -> Result:
+    def expire(self, context: CommandContext, command: Expire) -> Result:
         meta, nominated = self._meta, [*(one.path for one in command.files), *command.histories]
         check_range("number of paths", len(nominated), 0, meta.rules.prune_rows_max)
         for path in (command.path, *nominated):
@@ -61,25 +59,23 @@ class Expirer:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
         # The leader only nominates. Everything is decided again here, before the removals invalidate the selection.
         selection = Selection(self._db, lifecycle, meta)
-        self.authors_of_changes = []
         files = self._find_due_files(command, selection)
         done, finished = self._delete_versions(command.histories, selection)
-        self.purging_author = LIFECYCLE
         if done:
-            self._record_purges(lifecycle, command.histories)
-        done += self._remove_files(files)
+            self._record_purges(context, lifecycle, command.histories)
+        done += self._remove_files(context, files)
         if command.totals is not None:
             self._table.finish_pass(lifecycle, command.totals)
         return Result(Code.OK, meta.revision, pruned=finished, operations=done)
 
-    def _record_purges(self, lifecycle: Lifecycle, histories: Sequence[str]) -> None:
+    def _record_purges(self, context: CommandContext, lifecycle: Lifecycle, histories: Sequence[str]) -> None:
         """Record the authors of all rules that can have deleted versions of these paths."""
         authors = self._table.rule_authors(lifecycle.path)
         keys = [paths.relative_to(path, lifecycle.path) for path in histories if paths.is_inside(path, lifecycle.path)]
         for rule in lifecycle.rules:
             if rule.enabled and rule.id in authors and any(key.startswith(rule.prefix) for key in keys):
-                self.purging_author = authors[rule.id]
-                record_purge(self._db, lifecycle.path, self.purging_author, self._meta.revision)
+                context.progress.purging_author = authors[rule.id]
+                record_purge(self._db, lifecycle.path, authors[rule.id], self._meta.revision)
 
     def _find_due_files(self, command: Expire, selection: Selection) -> list[tuple[str, Author]]:
         """Return the nominated files that have expired, each with the author of the rule that deletes it."""
@@ -93,12 +89,12 @@ class Expirer:
                 due.append((file.path, authors.get(rule.id, LIFECYCLE)))
         return due
 
-    def _remove_files(self, files: Sequence[tuple[str, Author]]) -> list[AppliedOperation]:
+    def _remove_files(self, context: CommandContext, files: Sequence[tuple[str, Author]]) -> list[AppliedOperation]:
         self._rows.prefetcher.expect_paths(path for path, _ in files)
         removed = []
         parents = dict[str, Author]()
         for path, author in files:
-            if (stat := self._remove(Remove(path, "file"), author)) is not None:
+            if (stat := self._remove(context, Remove(path, "file"), author)) is not None:
                 removed.append(AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision))
                 parents[paths.split(path)[0]] = author
         self._rows.flush()
@@ -110,13 +106,13 @@ class Expirer:
                 if found is None or not implicit.is_disposable(directory, found):
                     break
                 budget -= directory.count("/")
-                self._remove(Remove(directory, "directory"), parents[parent])
+                self._remove(context, Remove(directory, "directory"), parents[parent])
         return removed
 
-    def _remove(self, command: Remove, author: Author) -> Stat | None:
-        stat = self._execute(command).stat
+    def _remove(self, context: CommandContext, command: Remove, author: Author) -> Stat | None:
+        stat = self._execute(context, command).stat
         if stat is not None:
-            self.authors_of_changes.append(author)
+            context.progress.rule_authors.append(author)
         return stat
 
     def _delete_versions(self, histories: Sequence[str], selection: Selection) -> tuple[list[AppliedOperation], int]:

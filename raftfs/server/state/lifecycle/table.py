@@ -20,12 +20,14 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import (
     Author,
     Code,
+    Envelope,
     HistoryPolicy,
     ImportLifecycle,
     PauseLifecycle,
     Result,
     SetLifecycle,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import require_existing
 from raftfs.server.state.lifecycle.ages import date_current_revision, find_arrival, last_undated_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
@@ -132,23 +134,25 @@ def list_due_passes(db: sqlite3.Connection, now_ms: int, limit: int) -> list[tup
 
 class LifecycleTable:
     """Applies ``SetLifecycle``, which does not change the tree's revision, and records the ends of passes.
-    ``author`` returns the author of the command being applied."""
+    ``author`` returns the author of a command."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, author: Callable[[], Author | None]) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, author: Callable[[Envelope], Author | None]) -> None:
         self._db, self._meta = db, meta
         self._author = author
 
     def rule_authors(self, path: str) -> dict[str, Author]:
         return {} if self._meta.format < Since.RULE_AUTHORS else load_rule_authors(self._db, path)
 
-    def _authors_after(self, command: SetLifecycle, old_rules: Sequence[LifecycleRule]) -> dict[str, Author]:
+    def _authors_after(
+        self, context: CommandContext, command: SetLifecycle, old_rules: Sequence[LifecycleRule]
+    ) -> dict[str, Author]:
         """Clients write all rules to change one, so an unchanged rule keeps its author."""
         before = self.rule_authors(command.path)
-        caller = self._author()
+        caller = self._author(context.envelope)
         authors = {rule.id: before.get(rule.id) if rule in old_rules else caller for rule in command.rules}
         return {rule_id: author for rule_id, author in authors.items() if author is not None}
 
-    def set(self, command: SetLifecycle) -> Result:
+    def set(self, context: CommandContext, command: SetLifecycle) -> Result:
         path, meta = command.path, self._meta
         present = self._load_present(path)
         version, old_rules = (0, []) if present is None else (present.version, present.rules)
@@ -162,10 +166,12 @@ class LifecycleTable:
         check_rules(command.rules, meta.rules)
         self._require_within_retention(path, [rule for rule in command.rules if rule not in old_rules])
         is_paused = present is not None and present.is_paused
-        self._store(ImportLifecycle(path, command.rules, self._authors_after(command, old_rules), is_paused), present)
+        self._store(
+            ImportLifecycle(path, command.rules, self._authors_after(context, command, old_rules), is_paused), present
+        )
         return Result(Code.OK, meta.revision)
 
-    def import_rules(self, command: ImportLifecycle) -> Result:
+    def import_rules(self, _context: CommandContext, command: ImportLifecycle) -> Result:
         """Unlike ``set``, accept rules that would keep more than the history does: the other cluster may have shortened
         its history after they were set."""
         present = self._load_present(command.path)
@@ -177,7 +183,7 @@ class LifecycleTable:
         self._store(command, present)
         return Result(Code.OK, self._meta.revision)
 
-    def pause(self, command: PauseLifecycle) -> Result:
+    def pause(self, _context: CommandContext, command: PauseLifecycle) -> Result:
         present = self._load_present(command.path)
         if present is None:
             raise Rejected(Code.NOT_FOUND, f"{command.path} has no lifecycle rules")

@@ -8,6 +8,7 @@ from typing import Final
 
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Delegate, FileLock, Result, ReturnDelegation, SetFileLock
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.locking.delegations import find_delegation
 from raftfs.server.state.locking.file_lock_keys import conflicting_file_lock_keys, file_lock_key
 from raftfs.server.state.locking.leases import Leases
@@ -34,17 +35,17 @@ class FileLockCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
 
-    def set(self, command: SetFileLock) -> Result:
+    def set(self, context: CommandContext, command: SetFileLock) -> Result:
         self._validate_lock_request(command)
         token, now_ms = self._leases.check(command.lease).token, self._meta.clock_ms
         key, *others = self._conflicting_keys(command)
         if command.kind != "none":
-            self._reject_if_delegated(command)
+            self._reject_if_delegated(context, command)
         locks = [lock for lock in list_file_locks(self._db, [key], now_ms) if _overlaps(lock, command)]
         for lock in (*locks, *list_file_locks(self._db, others, now_ms)):
             excludes = command.kind == "write" or (command.kind == "read" and lock.is_write)
             if excludes and _overlaps(lock, command) and (lock.token, lock.owner) != (token, command.owner):
-                raise self._conflict_error(lock, command.path)
+                raise self._conflict_error(context, lock, command.path)
         self._delete_rows_of_ended_leases("lock")
         for lock in locks:
             if (lock.token, lock.owner) == (token, command.owner):
@@ -61,14 +62,14 @@ class FileLockCommandHandler:
     def _conflicting_keys(self, command: SetFileLock | Delegate) -> list[str]:
         return conflicting_file_lock_keys(self._db, self._meta.format, command.path, command.inode)
 
-    def _reject_if_delegated(self, command: SetFileLock) -> None:
+    def _reject_if_delegated(self, context: CommandContext, command: SetFileLock) -> None:
         if self._meta.format < Since.DELEGATIONS:
             return
         if found := find_delegation(self._db, self._conflicting_keys(command), self._meta.clock_ms):
-            holder = self._leases.describe_holder(found.token)
+            holder = self._leases.describe_holder(context, found.token)
             raise Rejected(Code.DELEGATED, f"the locks of {command.path} are currently delegated to {holder}")
 
-    def delegate_locks(self, command: Delegate) -> Result:
+    def delegate_locks(self, context: CommandContext, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
         check_path(path, self._meta.rules)
         check_range("number", command.number, 0, INTEGER_MAX)
@@ -76,11 +77,12 @@ class FileLockCommandHandler:
         key, *others = keys = self._conflicting_keys(command)
         if (found := find_delegation(self._db, keys, now_ms)) is not None:
             raise Rejected(
-                Code.LEASE_HELD, f"the locks of {path} are delegated to {self._leases.describe_holder(found.token)}"
+                Code.LEASE_HELD,
+                f"the locks of {path} are delegated to {self._leases.describe_holder(context, found.token)}",
             )
         foreign = [lock for lock in list_file_locks(self._db, [key], now_ms) if lock.token != token]
         if conflicts := [*foreign, *list_file_locks(self._db, others, now_ms)]:
-            raise self._conflict_error(conflicts[0], path)
+            raise self._conflict_error(context, conflicts[0], path)
         (count,) = self._db.execute(
             "SELECT count(*) FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
             " JOIN lease USING (token) WHERE expires_at_ms > ?",
@@ -94,7 +96,7 @@ class FileLockCommandHandler:
         self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (key, token, command.number))
         return Result(Code.OK, self._meta.revision)
 
-    def return_delegation(self, command: ReturnDelegation) -> Result:
+    def return_delegation(self, _context: CommandContext, command: ReturnDelegation) -> Result:
         key, locks = file_lock_key(command.path, command.inode), command.locks
         check_path(command.path, self._meta.rules)
         check_range("number of locks", len(locks or ()), 0, self._meta.rules.delegated_locks_max)
@@ -114,8 +116,8 @@ class FileLockCommandHandler:
                 self._db.executemany(_INSERT, rows)
         return Result(Code.OK, self._meta.revision)
 
-    def _conflict_error(self, lock: FileLock, path: str) -> Rejected:
-        holder = self._leases.describe_holder(lock.token)
+    def _conflict_error(self, context: CommandContext, lock: FileLock, path: str) -> Rejected:
+        holder = self._leases.describe_holder(context, lock.token)
         return Rejected(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
     def _delete_rows_of_ended_leases(self, table: str) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 from raftfs.common import paths
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, LeaseAcquire, LeaseRelease, LeaseRenew, Result
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.lease_claims import Claim, Lease
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -69,12 +70,12 @@ class Leases:
             )
         return found
 
-    def describe_holder(self, token: int) -> str:
+    def describe_holder(self, context: CommandContext, token: int) -> str:
         """Return the holder of the lease with this fencing token, redacted if the caller may not see it."""
         name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
-        return str(holder) if token_has_role(self._db, self._meta.token, "reader", name) else REDACTED_HOLDER
+        return str(holder) if token_has_role(self._db, context.token, "reader", name) else REDACTED_HOLDER
 
-    def acquire(self, command: LeaseAcquire) -> Result:
+    def acquire(self, _context: CommandContext, command: LeaseAcquire) -> Result:
         now_ms, rules = self._meta.clock_ms, self._meta.rules
         _validate_acquire(command, rules)
         present = find_lease(self._db, command.name, now_ms)
@@ -91,14 +92,14 @@ class Leases:
         taken = find_lease(self._db, command.name, now_ms)
         return Result(Code.CREATED, self._meta.revision, lease=taken)
 
-    def renew(self, command: LeaseRenew) -> Result:
+    def renew(self, _context: CommandContext, command: LeaseRenew) -> Result:
         _check_ttl(command.ttl_ms, self._meta.rules)
         present = self.check(Claim(command.name, command.token))
         expiry_ms = self._meta.clock_ms + command.ttl_ms
         self._db.execute("UPDATE lease SET expires_at_ms = ? WHERE token = ?", (expiry_ms, present.token))
         return Result(Code.OK, self._meta.revision, lease=find_lease(self._db, command.name, self._meta.clock_ms))
 
-    def release(self, command: LeaseRelease) -> Result:
+    def release(self, _context: CommandContext, command: LeaseRelease) -> Result:
         if command.token is not None:
             self.check(Claim(command.name, command.token))
         elif find_lease(self._db, command.name, self._meta.clock_ms) is None:

@@ -10,6 +10,7 @@ import msgspec
 from raftfs.common import paths
 from raftfs.common.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.server.state.commands import Code, ConfigureObjectLock, Result, SetMetadata
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import StandbyState, overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLockConfiguration
@@ -41,7 +42,7 @@ class LockedDirectories:
             return []
         return [each for each in self.by_path if paths.is_inside(each, path)]
 
-    def configure(self, command: ConfigureObjectLock) -> Result:
+    def configure(self, context: CommandContext, command: ConfigureObjectLock) -> Result:
         path, default = command.path, command.default
         check_path(path, self._meta.rules)
         if default is not None:
@@ -51,7 +52,9 @@ class LockedDirectories:
             raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file, but object lock is enabled for directories")
         if path not in self.by_path:
             self._check_new_directory(path)
-        result = self._tree.set_metadata(SetMetadata(path, self._changes_to_enable_versioning(path, found)))
+        result = self._tree.set_metadata(
+            context, SetMetadata(path, self._changes_to_enable_versioning(context, path, found))
+        )
         columns = (None, None, None) if default is None else msgspec.structs.astuple(default)
         self._db.execute("REPLACE INTO lock_configuration VALUES (?, ?, ?, ?)", (path, *columns))
         if path not in self.by_path:
@@ -89,19 +92,21 @@ class LockedDirectories:
         if len(self.by_path) >= (maximum := self._meta.rules.locked_directories_max):
             raise Rejected(Code.INVALID, f"the limit of {maximum} directories with object lock has been reached")
 
-    def _changes_to_enable_versioning(self, path: str, found: VersionRow) -> dict[str, str | None]:
+    def _changes_to_enable_versioning(
+        self, context: CommandContext, path: str, found: VersionRow
+    ) -> dict[str, str | None]:
         """Return the metadata that enables versioning in a bucket. A standby's buckets keep the source's metadata."""
         status, toggles = _versioning_of(found)
         if status == "Enabled" or paths.split(path)[0] != paths.ROOT or overlaps_replicated_paths(self._db, path):
             return {}
-        if not self._tree.is_replicating:
+        if not context.is_replicating:
             self._standby.require_path_writable(path, with_all_below=False)
         earlier = (toggles or "").split()
         if len(earlier) % 2 == 0:  # the revisions alternately enable and suspend versioning
             earlier.append(str(self._meta.revision))
         return {VERSIONING_KEY: "Enabled", TOGGLES_KEY: " ".join(earlier)}
 
-    def keep_versioning(self, command: SetMetadata, directory: VersionRow) -> SetMetadata:
+    def keep_versioning(self, context: CommandContext, command: SetMetadata, directory: VersionRow) -> SetMetadata:
         """Reject a change of the versioning of a locked bucket, which could hide locked versions from S3. A
         replicator's change is applied without that part."""
         before = _versioning_of(directory)
@@ -109,7 +114,7 @@ class LockedDirectories:
         after = changes.get(VERSIONING_KEY, before[0]), changes.get(TOGGLES_KEY, before[1])
         if before[0] != "Enabled" or after == before:
             return command
-        if not self._tree.is_replicating:
+        if not context.is_replicating:
             raise Rejected(Code.OBJECT_LOCKED, f"versioning cannot be changed, because {command.path} has object lock")
         kept = {key: value for key, value in changes.items() if key not in (VERSIONING_KEY, TOGGLES_KEY)}
         return msgspec.structs.replace(command, metadata=kept)

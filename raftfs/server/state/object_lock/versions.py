@@ -11,6 +11,7 @@ from raftfs.common.wording import describe_duration
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, SetLegalHold, SetMetadata, SetRetention
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.object_lock.directories import LockedDirectories
 from raftfs.server.state.object_lock_records import ObjectLock, Retention
@@ -63,29 +64,35 @@ class LockedVersions:
     def is_active(self, protection: Protection) -> bool:
         return protection.is_active(self._meta.clock_ms, self._meta.steady_ms)
 
-    def require_deletable(self, row: LockedVersionRow, *, bypass_governance: bool) -> None:
+    def require_deletable(self, context: CommandContext, row: LockedVersionRow, *, bypass_governance: bool) -> None:
         if row.protection.legal_hold:
-            self._reject_for_lock(row, "has a legal hold, which an administrator must remove before it can be deleted")
-        self._require_no_retention(row, "it cannot be deleted", bypass_governance=bypass_governance)
+            self._reject_for_lock(
+                context, row, "has a legal hold, which an administrator must remove before it can be deleted"
+            )
+        self._require_no_retention(context, row, "it cannot be deleted", bypass_governance=bypass_governance)
 
-    def _require_no_retention(self, row: LockedVersionRow, consequence: str, *, bypass_governance: bool) -> None:
+    def _require_no_retention(
+        self, context: CommandContext, row: LockedVersionRow, consequence: str, *, bypass_governance: bool
+    ) -> None:
         mode, remaining_ms = row.protection.mode, self._remaining_ms(row.protection)
-        if not remaining_ms or (mode == "governance" and bypass_governance and self._is_administrator(row.path)):
+        if not remaining_ms or (
+            mode == "governance" and bypass_governance and self._is_administrator(context, row.path)
+        ):
             return
         advice = ", unless an administrator bypasses governance" if mode == "governance" else ""
         reason = f"is retained in {mode} mode for another {describe_duration(remaining_ms)}: {consequence}{advice}"
-        self._reject_for_lock(row, reason)
+        self._reject_for_lock(context, row, reason)
 
-    def _reject_for_lock(self, row: LockedVersionRow, reason: str) -> NoReturn:
+    def _reject_for_lock(self, context: CommandContext, row: LockedVersionRow, reason: str) -> NoReturn:
         """``reason`` describes the lock, so only a caller that may read locks gets it."""
-        if not token_has_role(self._db, self._meta.token, "get-retention", row.path):
+        if not token_has_role(self._db, context.token, "get-retention", row.path):
             reason = "is protected by object lock"
         _reject(row, reason)
 
-    def check_metadata_change(self, command: SetMetadata, present: VersionRow) -> None:
+    def check_metadata_change(self, context: CommandContext, command: SetMetadata, present: VersionRow) -> None:
         """Reject a change of what an application has stored with a locked version, such as its encryption keys."""
         rows = rows_of_data(self._db, command.path, origin_of(present))
-        if not rows or not self.is_active(rows[0].protection) or rows[0].since > self._tree.revision_before_command:
+        if not rows or not self.is_active(rows[0].protection) or rows[0].since > context.progress.revision_before_step:
             return  # it is not locked, or this transaction is still writing it
         if command.content_type not in (None, present.content_type):
             _reject(rows[-1], "is locked, so its content type cannot be changed: write a new version")
@@ -101,25 +108,27 @@ class LockedVersions:
     def _remaining_ms(self, protection: Protection) -> int:
         return protection.remaining_ms(self._meta.clock_ms, self._meta.steady_ms)
 
-    def _is_administrator(self, path: str) -> bool:
+    def _is_administrator(self, context: CommandContext, path: str) -> bool:
         directory = self._directories.covering(path)
-        return directory is not None and token_has_role(self._db, self._meta.token, "admin", directory.path)
+        return directory is not None and token_has_role(self._db, context.token, "admin", directory.path)
 
     # Changes of the tree
 
-    def protection_of_new_version(self, path: str, lock: ObjectLock | None) -> Protection:
+    def protection_of_new_version(self, context: CommandContext, path: str, lock: ObjectLock | None) -> Protection:
         directory, lock = self._directories.covering(path), lock or ObjectLock()
-        default = directory.default if directory and not self._tree.is_importing else None
+        default = directory.default if directory and not context.is_importing else None
         if lock.retention is not None or default is None:
             return self._to_protection(lock.retention, legal_hold=lock.legal_hold)
         now_ms, period_ms = self._meta.clock_ms, default.total_days * _DAY_MS
         until_ms = min(now_ms + period_ms, self._meta.rules.retain_until_ms_max)
         return Protection(default.mode, until_ms, self._meta.steady_ms + period_ms, now_ms, lock.legal_hold)
 
-    def record_change(self, path: str, version: VersionRow | None, protection: Protection) -> None:
+    def record_change(
+        self, context: CommandContext, path: str, version: VersionRow | None, protection: Protection
+    ) -> None:
         """Record that the path has ``version`` from the current revision on; None if its file was deleted. The version
         gets ``protection``, in addition to any lock that its data already has at this path."""
-        revision, now_ms, start = self._meta.revision, self._meta.clock_ms, self._tree.revision_before_command
+        revision, now_ms, start = self._meta.revision, self._meta.clock_ms, context.progress.revision_before_step
         last = newest_row(self._db, path)
         siblings = [] if version is None or last is None else rows_of_data(self._db, path, origin_of(version))
         if last is not None and last.until is None and last.since > start:  # no read has ever seen it
@@ -170,7 +179,7 @@ class LockedVersions:
 
     # Commands
 
-    def set_retention(self, command: SetRetention) -> Result:
+    def set_retention(self, context: CommandContext, command: SetRetention) -> Result:
         span, rows = self._find_version(command.path, command.revision)
         old = rows[0].protection if rows else Protection()
         new = self._to_protection(command.retention, legal_hold=old.legal_hold)
@@ -181,19 +190,19 @@ class LockedVersions:
             new = new._replace(steady_end_ms=max(new.steady_end_ms, old.steady_end_ms))
         elif rows:
             consequence = "its retention can only be extended"
-            self._require_no_retention(rows[-1], consequence, bypass_governance=command.bypass_governance)
+            self._require_no_retention(context, rows[-1], consequence, bypass_governance=command.bypass_governance)
         return self._store(command.path, span, rows, new)
 
-    def set_legal_hold(self, command: SetLegalHold) -> Result:
+    def set_legal_hold(self, context: CommandContext, command: SetLegalHold) -> Result:
         span, rows = self._find_version(command.path, command.revision)
         old = rows[0].protection if rows else Protection()
-        if old.legal_hold and not command.legal_hold and not self._is_administrator(command.path):
+        if old.legal_hold and not command.legal_hold and not self._is_administrator(context, command.path):
             raise Rejected(
                 Code.FORBIDDEN, "removing a legal hold requires the admin role for the directory that has object lock"
             )
         return self._store(command.path, span, rows, old._replace(legal_hold=command.legal_hold))
 
-    def check_strengthening(self, path: str, span: VersionSpan, lock: ObjectLock) -> None:
+    def check_strengthening(self, context: CommandContext, path: str, span: VersionSpan, lock: ObjectLock) -> None:
         """Reject a lock that is invalid, or whose retention is shorter or has a weaker mode than the present one."""
         self.require_enabled(path)
         self.check_retention(lock.retention)
@@ -203,7 +212,7 @@ class LockedVersions:
         old = rows[0].protection
         is_weaker_mode = (old.mode, lock.retention.mode) == ("compliance", "governance")
         if is_weaker_mode or lock.retention.until_ms < old.retain_until_ms:
-            self._require_no_retention(rows[-1], "its retention can only be extended", bypass_governance=False)
+            self._require_no_retention(context, rows[-1], "its retention can only be extended", bypass_governance=False)
 
     def strengthen(self, path: str, span: VersionSpan, lock: ObjectLock) -> None:
         """Add a lock to the one that a version has, if any."""

@@ -7,8 +7,6 @@ replaces the record with the same key. A record that has expired in the meantime
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable
-from typing import Any
 
 import msgspec
 
@@ -58,8 +56,10 @@ from raftfs.server.state.commands import (
     Share,
     Token,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.snapshots import Snapshots
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.guards import Handler
 from raftfs.server.state.lifecycle.table import LifecycleTable
 from raftfs.server.state.ownership import store_imported_owner
 from raftfs.server.state.public_access import is_share_suspended
@@ -78,7 +78,7 @@ class ConfigurationImporter:
         self._lifecycle = lifecycle
         self._tracker = tracker
 
-    def handlers(self) -> dict[type, Callable[[Any], Result]]:
+    def handlers(self) -> dict[type, Handler]:
         return {
             ImportBinding: self._import_binding,
             ImportToken: self._import_token,
@@ -103,25 +103,25 @@ class ConfigurationImporter:
     def _creation_time_ms(self, created_ms: int | None) -> int:
         return self._meta.clock_ms if created_ms is None else created_ms
 
-    def _reject_personal_key(self) -> None:
+    def _reject_personal_key(self, context: CommandContext) -> None:
         """What it imports has another owner and expiry, so it would outlast the key and the person's revocation."""
-        caller = load_token(self._db, self._meta.token)
+        caller = load_token(self._db, context.token)
         if caller is not None and caller.person is not None and not caller.is_session:
             raise Rejected(Code.FORBIDDEN, "a personal key cannot import what grants access: use another token")
 
     # Bindings and tokens
 
-    def _import_binding(self, command: ImportBinding) -> Result:
-        self._reject_personal_key()
+    def _import_binding(self, context: CommandContext, command: ImportBinding) -> Result:
+        self._reject_personal_key(context)
         self._check_times(command.created_ms)
-        result = BindingCommandHandler(self._db, self._meta).set(command.binding)
+        result = BindingCommandHandler(self._db, self._meta).set(context, command.binding)
         if command.created_ms is not None:
             row = (command.created_ms, command.binding.name)
             self._db.execute("UPDATE binding SET created_ms = ? WHERE name = ?", row)
         return result
 
-    def _import_token(self, command: ImportToken) -> Result:
-        self._reject_personal_key()
+    def _import_token(self, context: CommandContext, command: ImportToken) -> Result:
+        self._reject_personal_key(context)
         self._validate_token(command)
         if self._has_expired(command.expires_at_ms):
             return Result(Code.OK, self._meta.revision)
@@ -134,12 +134,12 @@ class ConfigurationImporter:
             token_id = existing.id
             self._replace_secret(existing, command)
         elif existing is not None and self._is_rotated(existing, command):
-            self._check_new_token(command, existing)
+            self._check_new_token(context, command, existing)
             retire_secret(self._db, existing)
             token_id = self._replace_token(command)
             hand_over(self._db, existing, token_id)
         else:  # the grants of an ordinary token's id never change
-            self._check_new_token(command, existing)
+            self._check_new_token(context, command, existing)
             token_id = self._replace_token(command)
         person = (None, None, None) if command.person is None else msgspec.structs.astuple(command.person)
         self._db.execute(
@@ -269,9 +269,9 @@ class ConfigurationImporter:
             return False
         return existing.created_ms == command.created_ms and has_same_permissions(existing, command.token)
 
-    def _check_new_token(self, command: ImportToken, existing: Token | None) -> None:
+    def _check_new_token(self, context: CommandContext, command: ImportToken, existing: Token | None) -> None:
         token, rules = command.token, self._meta.rules
-        if existing is not None and existing.id == self._meta.token:
+        if existing is not None and existing.id == context.token:
             raise Rejected(Code.ALREADY_EXISTS, "a token cannot replace itself: use one with another name")
         other = None if token.digest is None else find_token(self._db, digest=token.digest)
         if other is not None and other.name != token.name and not self._has_expired(other.expires_at_ms):
@@ -314,8 +314,8 @@ class ConfigurationImporter:
 
     # Shares, quotas and snapshots
 
-    def _import_share(self, command: ImportShare) -> Result:
-        self._reject_personal_key()
+    def _import_share(self, context: CommandContext, command: ImportShare) -> Result:
+        self._reject_personal_key(context)
         check_path(command.path, self._meta.rules)
         self._check_times(command.created_ms, command.expires_at_ms)
         self._check_owner(command.owner)
@@ -360,16 +360,16 @@ class ConfigurationImporter:
             raise Rejected(Code.PRECONDITION_FAILED, "it is limited to a version that is not the file's current one")
         return found.inode, namespace.to_stat(command.path, found).contents_revision
 
-    def _import_quota(self, command: ImportQuota) -> Result:
+    def _import_quota(self, context: CommandContext, command: ImportQuota) -> Result:
         self._check_owner(command.owner)
-        result = self._quotas.set(command.quota)  # also makes it reload its limits
+        result = self._quotas.set(context, command.quota)  # also makes it reload its limits
         found = namespace.find(self._db, command.quota.path)
         assert found is not None, "setting the quota has checked it"
         self._db.execute("UPDATE quota SET counts_kept = ? WHERE inode = ?", (command.counts_kept, found.inode))
         store_imported_owner(self._db, "quota", found.inode, command.owner)
         return result
 
-    def _import_snapshot(self, command: ImportSnapshot) -> Result:
+    def _import_snapshot(self, _context: CommandContext, command: ImportSnapshot) -> Result:
         snapshot = command.snapshot
         self._check_times(snapshot.created_ms, snapshot.expires_at_ms)
         self._check_owner(command.owner)

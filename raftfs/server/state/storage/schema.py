@@ -179,8 +179,6 @@ class StateMeta:
     format: int
     steady_ms: int = 0
     """The steady time, by which locks end; see ``steady_time``."""
-    token: int = 0
-    """The id of the token of the command being applied (``Envelope.token``). Not persisted."""
     rules: Rules = field(init=False)
 
     def __post_init__(self) -> None:

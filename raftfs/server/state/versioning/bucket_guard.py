@@ -11,6 +11,7 @@ from raftfs.common import buckets, paths
 from raftfs.common.buckets import BucketConfiguration, MalformedSetting, Versioning
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, ConfigureBucket, Result, SetMetadata
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.rejections import Rejected, check_path
@@ -29,7 +30,7 @@ class BucketGuard:
     def checks(self) -> dict[type, Check]:
         return {SetMetadata: self._change_metadata}
 
-    def configure(self, set_metadata: Handler, command: ConfigureBucket) -> Result:
+    def configure(self, set_metadata: Handler, context: CommandContext, command: ConfigureBucket) -> Result:
         check_path(command.path, self._meta.rules)
         if not buckets.is_bucket_path(command.path):
             raise Rejected(Code.INVALID, f"{command.path} is not a bucket: buckets are the top-level directories")
@@ -40,7 +41,7 @@ class BucketGuard:
         if not found.is_directory:
             raise Rejected(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         changes = self._encode(command.values, command.names, namespace.decode_record(found.metadata).metadata)
-        return set_metadata(SetMetadata(command.path, changes, if_match=command.if_match))
+        return set_metadata(context, SetMetadata(command.path, changes, if_match=command.if_match))
 
     def _encode(
         self, values: BucketConfiguration, names: Collection[str], metadata: dict[str, str]
@@ -60,18 +61,18 @@ class BucketGuard:
             changes |= present.switched(values.versioning, self._meta.revision).encode()
         return changes
 
-    def _change_metadata(self, set_metadata: Handler, command: SetMetadata) -> Result:
+    def _change_metadata(self, set_metadata: Handler, context: CommandContext, command: SetMetadata) -> Result:
         """Apply a metadata change. It may add settings that a bucket lacks, which is how earlier releases create and
         restore buckets, but it never changes or removes one. A replicator copies all keys as they are."""
-        if self._meta.format < Since.BUCKETS or self._tree.is_replicating:
-            return set_metadata(command)
+        if self._meta.format < Since.BUCKETS or context.is_replicating:
+            return set_metadata(context, command)
         reserved = buckets.reserved_keys(self._meta.format)
         if not buckets.is_bucket_path(command.path) or reserved.isdisjoint(command.metadata):
-            return set_metadata(command)
+            return set_metadata(context, command)
         check_path(command.path, self._meta.rules)
         found = namespace.find(self._db, command.path)
         if found is None or not found.is_directory:
-            return set_metadata(command)
+            return set_metadata(context, command)
 
         present = namespace.decode_record(found.metadata).metadata
         changed = [
@@ -79,28 +80,28 @@ class BucketGuard:
             for name, key in buckets.SETTING_KEYS.items()
             if key in reserved and key in command.metadata and command.metadata[key] != present.get(key)
         ]
-        if "expendable_history" in changed and not self._is_new(command.path):
+        if "expendable_history" in changed and not self._is_new(context, command.path):
             changed.remove("expendable_history")  # even its absence is a choice, which copied metadata must not undo
         added = [name for name in changed if buckets.SETTING_KEYS[name] not in present]
-        if not self._may_add_settings(command.path):
+        if not self._may_add_settings(context, command.path):
             added = []
         others = {key: value for key, value in command.metadata.items() if key not in reserved}
-        if changed != added and not others and self._tree.transaction is None:
+        if changed != added and not others and context.transaction is None:
             raise Rejected(Code.INVALID, f"a metadata change cannot reconfigure the bucket {command.path}: {_ADVICE}")
         changes = others | self._encode(self._decode(command, added), added, present)
-        return set_metadata(msgspec.structs.replace(command, metadata=changes))
+        return set_metadata(context, msgspec.structs.replace(command, metadata=changes))
 
-    def _may_add_settings(self, path: str) -> bool:
+    def _may_add_settings(self, context: CommandContext, path: str) -> bool:
         """Return False in a transaction that may be returning an existing bucket to an earlier state."""
-        return self._tree.transaction is None or self._tree.is_restoring_backup or self._is_new(path)
+        return context.transaction is None or context.is_restoring_backup or self._is_new(context, path)
 
-    def _is_new(self, path: str) -> bool:
+    def _is_new(self, context: CommandContext, path: str) -> bool:
         """Return True if the bucket got its name in the running transaction."""
-        if self._tree.transaction is None:
+        if context.transaction is None:
             return False
         query = "SELECT rev_from FROM dirent WHERE parent = ? AND name = ?"
         (created,) = self._db.execute(query, (ROOT_INODE, paths.split(path)[1])).fetchone()
-        return bool(created > self._tree.revision_before_command)
+        return bool(created > context.progress.revision_before_step)
 
     @staticmethod
     def _decode(command: SetMetadata, names: Collection[str]) -> BucketConfiguration:

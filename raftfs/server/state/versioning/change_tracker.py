@@ -11,6 +11,7 @@ from raftfs.common import paths
 from raftfs.common.buckets import MalformedSetting, decode_setting, is_bucket_path
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, HistoryPolicy, ImportHistoryPolicy, Result, SetHistoryPolicy
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.queries.events import Change
@@ -56,20 +57,19 @@ class ChangeTracker:
         self._policies = tree.history_policies
         self.keeper = VersionKeeper(tree)
         self.jobs = KeepingJobs(tree.db, tree.meta, self.keeper)
-        self._empty_directories = set[str]()  # where this command has moved or removed a directory without files
 
     # Changes of the tree
 
-    def after_operation(self, change: Change, result: Result) -> Result:
+    def after_operation(self, context: CommandContext, change: Change, result: Result) -> Result:
         """Handle a command or one operation of a transaction, and return its result with the ID of its marker."""
         if self._meta.format < Since.VERSION_IDS:
             return result
         if change.is_directory:
-            self._after_directory_operation(change, result)
+            self._after_directory_operation(context, change, result)
         if change.kind == "renamed":
-            marker_id = self._marker_id_of_rename(change)
+            marker_id = self._marker_id_of_rename(context, change)
         elif change.kind == "removed" or (change.is_directory and change.replaced):
-            marker_id = self._new_marker_id(change.path, change)
+            marker_id = self._new_marker_id(context, change.path, change)
         else:
             return result
         if not marker_id:
@@ -77,32 +77,32 @@ class ChangeTracker:
         store_delete_marker_id(self._db, self._meta.revision, marker_id)
         return msgspec.structs.replace(result, marker_id=marker_id)
 
-    def _marker_id_of_rename(self, change: Change) -> str:
+    def _marker_id_of_rename(self, context: CommandContext, change: Change) -> str:
         assert change.source is not None
-        source_id = self._new_marker_id(change.source, change)
+        source_id = self._new_marker_id(context, change.source, change)
         if not (change.is_directory and change.replaced):
             return source_id
-        if not source_id and not self._new_marker_id(change.path, change):  # neither bucket has versioning
+        if not source_id and not self._new_marker_id(context, change.path, change):  # neither bucket has versioning
             return ""
         # The markers of both buckets share this ID, so it must not be null.
-        return self._tree.version_ids.generate(self._meta.revision)
+        return self._tree.version_ids.generate(context, self._meta.revision)
 
-    def _new_marker_id(self, path: str, change: Change) -> str:
+    def _new_marker_id(self, context: CommandContext, path: str, change: Change) -> str:
         inside = f"{path}/" if change.is_directory else path  # the directory may be a bucket
-        return self._tree.version_ids.next_id(inside, self._meta.revision, is_marker=True)
+        return self._tree.version_ids.next_id(context, inside, self._meta.revision, is_marker=True)
 
-    def _after_directory_operation(self, change: Change, result: Result) -> None:
+    def _after_directory_operation(self, context: CommandContext, change: Change, result: Result) -> None:
         if is_bucket_path(change.path) or is_bucket_path(change.source or ""):
             self._tree.version_ids.reset_cache()
         if change.kind not in ("removed", "renamed"):
             return
         assert result.stat is not None
         if self._tree.quotas.directory_usage(result.stat.inode).files == 0:
-            self._empty_directories.add(change.source or change.path)
+            context.progress.empty_directories.add(change.source or change.path)
         else:
-            self._empty_directories.discard(change.source or change.path)
+            context.progress.empty_directories.discard(change.source or change.path)
 
-    def after_command(self, before: int, changes: list[Change]) -> None:
+    def after_command(self, context: CommandContext, before: int, changes: list[Change]) -> None:
         """Handle the ``changes`` of a whole command, which began after the revision ``before``."""
         if self._meta.format < Since.KEPT_VERSIONS:
             return
@@ -110,10 +110,9 @@ class ChangeTracker:
         directories: dict[str, int] = {}  # path → first revision of its job
         for change in changes:
             if change.is_directory:
-                self._follow_directory(change, before, directories)
+                self._follow_directory(context, change, before, directories)
             elif self._policies.by_path:
                 files |= dict.fromkeys(self._paths_with_ended_versions(change))
-        self._empty_directories.clear()
         if not (files or directories):
             return
         self._rows.flush()
@@ -123,9 +122,9 @@ class ChangeTracker:
         for path in files:
             # Each write may delete a version and its marker. Any further excess has a job, as its policy has changed.
             excess_max = max(2, 2 * budget // len(files))
-            self.keeper.keep_ended(history, path, before + 1, budget, excess_max=excess_max)
+            self.keeper.keep_ended(context, history, path, before + 1, budget, excess_max=excess_max)
         for path, first in directories.items():
-            budget -= self.jobs.start(path, first, budget)
+            budget -= self.jobs.start(context, path, first, budget)
 
     def _paths_with_ended_versions(self, change: Change) -> list[str]:
         if change.kind == "metadata":
@@ -139,14 +138,14 @@ class ChangeTracker:
             return [path for path in changed if self._tree.version_ids.versioning(path).status == "Suspended"]
         return changed
 
-    def _follow_directory(self, change: Change, before: int, jobs: dict[str, int]) -> None:
+    def _follow_directory(self, context: CommandContext, change: Change, before: int, jobs: dict[str, int]) -> None:
         """Update the policies after a change of a directory, and add the ``jobs`` that it needs."""
         path = change.path
         if is_bucket_path(path) and change.kind in ("metadata", "copied"):
             self._keep_all_if_versioning_began(path, before, jobs)
         if not self._policies.by_path or change.kind in ("created", "metadata"):
             return
-        has_files = (change.source or path) not in self._empty_directories
+        has_files = (change.source or path) not in context.progress.empty_directories
         if change.kind == "removed":
             if is_bucket_path(path) and not self._is_directory(path):
                 self._set_ended(path, self._meta.clock_ms)
@@ -219,7 +218,7 @@ class ChangeTracker:
 
     # Commands
 
-    def set_history_policy(self, command: SetHistoryPolicy) -> Result:
+    def set_history_policy(self, context: CommandContext, command: SetHistoryPolicy) -> Result:
         path, policy, rules = command.path, command.policy, self._meta.rules
         check_path(path, rules)
         present = self._policies.by_path.get(path)
@@ -232,10 +231,10 @@ class ChangeTracker:
             if present == StoredHistoryPolicy(path, policy):
                 return Result(Code.OK, self._meta.revision)
             self._policies.store(StoredHistoryPolicy(path, policy))
-        self.jobs.start(path, 0, rules.keeping_rows_per_command)
+        self.jobs.start(context, path, 0, rules.keeping_rows_per_command)
         return Result(Code.OK, self._meta.revision)
 
-    def import_history_policy(self, command: ImportHistoryPolicy) -> Result:
+    def import_history_policy(self, context: CommandContext, command: ImportHistoryPolicy) -> Result:
         """The directory need not exist: a policy stays at a path while it keeps versions there."""
         rules = self._meta.rules
         check_path(command.path, rules)
@@ -244,7 +243,7 @@ class ChangeTracker:
         stored = StoredHistoryPolicy(command.path, command.policy, command.ended_ms)
         if stored != self._policies.by_path.get(command.path):
             self._policies.store(stored)
-            self.jobs.start(command.path, 0, rules.keeping_rows_per_command)
+            self.jobs.start(context, command.path, 0, rules.keeping_rows_per_command)
         return Result(Code.OK, self._meta.revision)
 
     def _check_policy(self, path: str, policy: HistoryPolicy, *, needs_directory: bool = True) -> None:
@@ -263,7 +262,7 @@ class ChangeTracker:
                 "parent instead",
             )
 
-    def prune(self) -> int:
+    def prune(self, context: CommandContext) -> int:
         """Do one bounded step of the background work, and return a number that is positive unless there was none."""
         if self._meta.format < Since.KEPT_VERSIONS:
             return 0
@@ -271,7 +270,7 @@ class ChangeTracker:
         done = 0
         for stored in _find_obsolete_policy(self._db, self._meta.clock_ms, rules):
             self._policies.delete(stored.path)
-            self.jobs.start(stored.path, 0, 0)
+            self.jobs.start(context, stored.path, 0, 0)
             done += 1
-        done += self.jobs.run_oldest(rules.keeping_rows_per_prune)
+        done += self.jobs.run_oldest(context, rules.keeping_rows_per_prune)
         return done + self.keeper.delete_expired(rules.keeping_rows_per_prune)

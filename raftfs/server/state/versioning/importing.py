@@ -7,6 +7,7 @@ Nothing here deletes a version, changes its data or weakens its lock.
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 
 from msgspec.structs import replace
@@ -36,6 +37,7 @@ from raftfs.server.state.commands import (
     Stat,
     VersionAttributes,
 )
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.guards import Check, Handler
 from raftfs.server.state.object_lock.guard import ObjectLockGuard
@@ -104,15 +106,15 @@ class VersionImporter:
 
     # Supplied version IDs
 
-    def _change_with_id(self, handler: Handler, command: commands.Command) -> Result:
-        if not self._tree.version_ids.supplied_id or self._tree.is_replicating:
-            return handler(command)
+    def _change_with_id(self, handler: Handler, context: CommandContext, command: commands.Command) -> Result:
+        if not context.supplied_version_id or context.is_replicating:
+            return handler(context, command)
         for path in command.changed_paths():
             check_path(path, self._meta.rules)
             if self._directories.covering(path) or self._directories.at_or_below(path):
                 self._check_no_locks_below(path)
-                self._check_id_is_not_locked(path)
-        return handler(command)
+                self._check_id_is_not_locked(context, path)
+        return handler(context, command)
 
     def _check_no_locks_below(self, path: str) -> None:
         self._rows.flush()
@@ -120,18 +122,18 @@ class VersionImporter:
         if found is not None and found.is_directory and next_locked_path(self._db, f"{path}/", f"{path}0"):
             raise Rejected(Code.OBJECT_LOCKED, f"{path} contains locked versions: give each file its own version ID")
 
-    def _check_id_is_not_locked(self, path: str) -> None:
+    def _check_id_is_not_locked(self, context: CommandContext, path: str) -> None:
         """A newer entry with the ID of a locked version would take its place for S3 clients."""
-        version_id = self._tree.version_ids.supplied_id
+        version_id = context.supplied_version_id
         if not version_id or self._directories.covering(path) is None:
             return
         check_path(path, self._meta.rules)
         self._rows.flush()
-        for origin in self._origins_with_id(path, version_id):
+        for origin in self._origins_with_id(context, path, version_id):
             if is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms):
                 raise Rejected(Code.OBJECT_LOCKED, f"version {version_id!r} of {path} exists and is locked")
 
-    def _origins_with_id(self, path: str, version_id: str) -> list[int]:
+    def _origins_with_id(self, context: CommandContext, path: str, version_id: str) -> list[int]:
         """Return the data that S3 clients can address by this ID."""
         origins = []
         if (kept := find_kept_id(self._db, path, version_id)) is not None:
@@ -143,7 +145,12 @@ class VersionImporter:
             return origins
         try:
             found = find_versions(
-                self._db, self._meta.revision, path, [version_id], self._meta.rules, self._tree.count_searched_rows
+                self._db,
+                self._meta.revision,
+                path,
+                [version_id],
+                self._meta.rules,
+                partial(self._tree.count_searched_rows, context),
             )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
@@ -151,43 +158,41 @@ class VersionImporter:
 
     # Current versions
 
-    def _commit_file(self, handler: Handler, command: CommitFile) -> Result:
+    def _commit_file(self, handler: Handler, context: CommandContext, command: CommitFile) -> Result:
         if command.imported is None:
-            if self._tree.version_ids.supplied_id and not self._tree.is_replicating:
-                self._check_id_is_not_locked(command.path)
-            return handler(command)
+            if context.supplied_version_id and not context.is_replicating:
+                self._check_id_is_not_locked(context, command.path)
+            return handler(context, command)
         self._check_times(command.imported.created_ms, command.imported.modified_ms, command.imported.ended_ms)
         command = replace(command, lock=self._without_ended_retention(command.lock))
         if command.imported is not None and command.imported.position:
-            return self._insert_version(command, command.imported)
-        if not self._tree.is_replicating:  # its source can make an old version current again
-            self._check_id_is_not_locked(command.path)
-        return self._write_exact_copy(handler, command)
+            return self._insert_version(context, command, command.imported)
+        if not context.is_replicating:  # its source can make an old version current again
+            self._check_id_is_not_locked(context, command.path)
+        return self._write_exact_copy(handler, context, command)
 
-    def _commit_inner_file(self, handler: Handler, command: commands.PatchFile | commands.CommitChunk) -> Result:
+    def _commit_inner_file(
+        self, handler: Handler, context: CommandContext, command: commands.PatchFile | commands.CommitChunk
+    ) -> Result:
         if command.file.imported is not None and command.file.imported.position:
             raise Rejected(Code.INVALID, "a noncurrent version needs inline data or an upload")
-        return self._commit_file(lambda file: handler(replace(command, file=file)), command.file)
 
-    def _write_exact_copy(self, handler: Handler, command: CommitFile) -> Result:
-        quotas = self._tree.quotas
-        were_waived = quotas.are_waived
-        quotas.are_waived = True
-        self._tree.is_importing = True
-        try:
-            return handler(command)
-        finally:
-            quotas.are_waived = were_waived
-            self._tree.is_importing = False
+        def commit_inside(context: CommandContext, file: CommitFile) -> Result:
+            return handler(context, replace(command, file=file))
 
-    def remove(self, handler: Handler, command: ImportRemoval) -> Result:
-        if self._tree.version_ids.supplied_id:
+        return self._commit_file(commit_inside, context, command.file)
+
+    def _write_exact_copy(self, handler: Handler, context: CommandContext, command: CommitFile) -> Result:
+        return handler(replace(context, is_importing=True, are_quotas_waived=True), command)
+
+    def remove(self, handler: Handler, context: CommandContext, command: ImportRemoval) -> Result:
+        if context.supplied_version_id:
             raise Rejected(Code.INVALID, "a removal without a delete marker cannot have a version ID")
-        result = handler(commands.Remove(command.path, "file", if_match=command.if_match))
+        result = handler(context, commands.Remove(command.path, "file", if_match=command.if_match))
         add_forgotten_version(self._db, command.path, self._meta.revision, self._meta.revision)
         return result
 
-    def write_directory(self, command: ImportDirectory) -> Result:
+    def write_directory(self, context: CommandContext, command: ImportDirectory) -> Result:
         path = command.path
         check_path(path, self._meta.rules)
         self._check_times(command.created_ms, command.modified_ms, command.names_changed_ms)
@@ -209,7 +214,7 @@ class VersionImporter:
             assert resolved is not None, "the root exists"
             created = wanted._replace(inode=self._meta.allocate_inode(), rev_from=self._meta.allocate_revision())
             namespace.add_version(self._db, created)
-            self._tree.link_entry(resolved, created, created.rev_from)
+            self._tree.link_entry(context, resolved, created, created.rev_from)
             self._set_names_changed(created, command.names_changed_ms)
             return Result(Code.CREATED, self._meta.revision, namespace.to_stat(path, created))
         wanted = wanted._replace(inode=present.inode, rev_from=present.rev_from)
@@ -226,12 +231,12 @@ class VersionImporter:
 
     # Noncurrent versions and delete markers
 
-    def _insert_version(self, command: CommitFile, imported: Imported) -> Result:
+    def _insert_version(self, context: CommandContext, command: CommitFile, imported: Imported) -> Result:
         path = command.path
         check_metadata(command.metadata, self._meta.rules)
         self._tree.validate_content_fields(command)
         self._rows.flush()
-        self._check_new_entry(path, imported.position)
+        self._check_new_entry(context, path, imported.position)
         if command.lock is not None:
             self._locks.require_enabled(path)
             self._locks.check_retention(command.lock.retention)
@@ -240,7 +245,7 @@ class VersionImporter:
 
         revision = self._allocate_address()
         until = self._meta.revision
-        version_id = self._new_id(revision)
+        version_id = self._new_id(context, revision)
         public_at = namespace.path_digest(path) if command.public else b""
         version = VersionRow(
             inode=self._meta.allocate_inode(),
@@ -266,7 +271,7 @@ class VersionImporter:
             read_at=revision,
             version=version,
         )
-        self._keeper.insert(self._keeper.scheduled(row))
+        self._keeper.insert(context, self._keeper.scheduled(row))
         self._tree.contents.release(version.content)  # a new content has one reference, and the row has added its own
         if command.lock is not None:
             span = VersionSpan(version, row.since, until, row.ended_ms, False, revision)
@@ -274,16 +279,16 @@ class VersionImporter:
         record_version_change(self._db, self._meta, path)
         return Result(Code.CREATED, until, namespace.to_stat(path, version))
 
-    def insert_marker(self, command: ImportDeleteMarker) -> Result:
+    def insert_marker(self, context: CommandContext, command: ImportDeleteMarker) -> Result:
         path = command.path
         time_ms = command.created_ms
         self._check_times(time_ms)
-        self._check_new_entry(path, command.position)
+        self._check_new_entry(context, path, command.position)
         revision = self._allocate_address()
         marker = VersionRow(0, revision, 0, time_ms, time_ms, None, None, None)
-        version_id = self._new_id(revision)
+        version_id = self._new_id(context, revision)
         row = KeptRow(None, path, command.position, revision, time_ms, True, revision, version_id, None, None, marker)
-        self._keeper.insert(self._keeper.scheduled(row))
+        self._keeper.insert(context, self._keeper.scheduled(row))
         return Result(Code.CREATED, self._meta.revision, _stat_of(row))
 
     def _allocate_address(self) -> int:
@@ -293,63 +298,65 @@ class VersionImporter:
         self._meta.allocate_revision()
         return address
 
-    def _new_id(self, revision: int) -> str:
-        return self._tree.version_ids.supplied_id or self._tree.version_ids.generate(revision)
+    def _new_id(self, context: CommandContext, revision: int) -> str:
+        return context.supplied_version_id or self._tree.version_ids.generate(context, revision)
 
-    def _check_new_entry(self, path: str, position: int) -> None:
+    def _check_new_entry(self, context: CommandContext, path: str, position: int) -> None:
         """Reject an entry whose ID or position is taken."""
         check_path(path, self._meta.rules)
         if path == paths.ROOT:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
-        if version_id := self._tree.version_ids.supplied_id:
-            self._check_id_is_not_locked(path)
+        if version_id := context.supplied_version_id:
+            self._check_id_is_not_locked(context, path)
             current = namespace.find(self._db, path)
             is_current = current is not None and self._tree.version_ids.shown_id(path, current) == version_id
             if is_current or self._tree.version_ids.is_kept(path, version_id):
                 raise Rejected(Code.ALREADY_EXISTS, f"{path} already has the version {version_id!r}")
-        self._check_position(PathHistory(self._db, self._meta.revision), path, position)
+        self._check_position(context, PathHistory(self._db, self._meta.revision), path, position)
 
-    def _check_position(self, history: PathHistory, path: str, position: int) -> None:
+    def _check_position(self, context: CommandContext, history: PathHistory, path: str, position: int) -> None:
         """Reject a position that is not beneath the current file, or that another entry has, which a paged listing
         would then skip."""
         check_range("position", position, 1, self._meta.revision)
         current = namespace.find(self._db, path)
         if current is not None and not current.is_directory:
-            newest = self._entries(history, path, None, count=1)
+            newest = self._entries(context, history, path, None, count=1)
             if not newest or position >= history_position(newest[0]):
                 raise Rejected(Code.PRECONDITION_FAILED, f"position {position} is not beneath the current {path}")
-        for entry in self._entries(history, path, position + 1, count=1):
+        for entry in self._entries(context, history, path, position + 1, count=1):
             if history_position(entry) == position:
                 raise Rejected(Code.PRECONDITION_FAILED, f"position {position} in the history of {path} is taken")
 
-    def _entries(self, history: PathHistory, path: str, before: int | None, count: int) -> list[HistoryEntry]:
+    def _entries(
+        self, context: CommandContext, history: PathHistory, path: str, before: int | None, count: int
+    ) -> list[HistoryEntry]:
         """Return up to ``count`` file versions and markers beneath a position, from a bounded number of rows."""
         entries = []
         for one in islice(history.iter_versions_and_deletions(path, before), self._meta.rules.undelete_rows_max):
-            self._tree.count_searched_rows(1)
+            self._tree.count_searched_rows(context, 1)
             if is_file_or_delete_marker(one):
                 entries.append(one)
                 if len(entries) == count:
                     break
         return entries
 
-    def _kept_row(self, path: str, entry: HistoryEntry) -> KeptRow:
+    def _kept_row(self, context: CommandContext, path: str, entry: HistoryEntry) -> KeptRow:
         """Return the row of a noncurrent entry, adding one if only the history has the entry."""
         origin = entry.revision if isinstance(entry, Removal) else origin_of(entry.version)
         if (row := find_kept_data(self._db, path, origin)) is None:
-            self._keeper.add_row(path, entry)
+            self._keeper.add_row(context, path, entry)
             row = find_kept_data(self._db, path, origin)
         assert row is not None
         return row
 
     # Existing entries
 
-    def amend(self, command: AmendVersion) -> Result:
+    def amend(self, context: CommandContext, command: AmendVersion) -> Result:
         path = command.path
         check_path(path, self._meta.rules)
         self._check_times(command.ended_ms or 0)
         history = PathHistory(self._db, self._meta.revision)
-        entry = self._require_entry(history, path, command.revision)
+        entry = self._require_entry(context, history, path, command.revision)
         changes_row = bool(command.position) or command.ended_ms is not None or command.attributes is not None
         lock = self._without_ended_retention(command.lock)
         if isinstance(entry, Removal):
@@ -362,15 +369,15 @@ class VersionImporter:
         else:
             self._check_attributes(path, entry.version, command.attributes)
             if lock is not None:
-                self._locks.check_strengthening(path, entry, lock)
+                self._locks.check_strengthening(context, path, entry, lock)
         if command.position:
             check_range("position", command.position, 1, history_position(entry) - 1)
-            self._check_position(history, path, command.position)
+            self._check_position(context, history, path, command.position)
 
         if isinstance(entry, VersionSpan) and lock is not None:
             self._locks.strengthen(path, entry, lock)
         if changes_row:
-            self._update(self._kept_row(path, entry), command)
+            self._update(self._kept_row(context, path, entry), command)
         if isinstance(entry, VersionSpan):
             return Result(Code.OK, self._meta.revision, namespace.to_stat(path, entry.version))
         return Result(Code.OK, self._meta.revision, Stat(path, False, 0, 0, FileRevision(entry.revision), 0, 0))
@@ -384,19 +391,19 @@ class VersionImporter:
         kept = find_kept_data(self._db, path, origin)
         return kept is not None and kept.version.rev_from != span.revision
 
-    def _require_entry(self, history: PathHistory, path: str, revision: int) -> HistoryEntry:
+    def _require_entry(self, context: CommandContext, history: PathHistory, path: str, revision: int) -> HistoryEntry:
         check_range("revision", revision, 1, self._meta.revision)
         current = namespace.find(self._db, path)
         is_current = current is not None and current.rev_from == revision
         if not is_current and (row := find_kept_revision(self._db, path, revision)) is not None:
             return history.entry_of_kept_row(row)
         count = self._meta.rules.undelete_rows_max
-        for entry in self._entries(history, path, None, count=1) if is_current else ():
+        for entry in self._entries(context, history, path, None, count=1) if is_current else ():
             if entry.revision == revision:
                 return entry
         for row_of_lock in rows_of_revision(self._db, path, revision)[-1:]:
             return history.span_of_locked_row(row_of_lock)
-        for entry in self._entries(history, path, None, count):
+        for entry in self._entries(context, history, path, None, count):
             if entry.revision == revision:
                 return entry
         raise Rejected(Code.NOT_FOUND, f"the history of {path} has no entry with revision {revision}")

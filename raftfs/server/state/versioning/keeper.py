@@ -7,12 +7,14 @@ transaction leaves behind is kept.
 from __future__ import annotations
 
 import sqlite3
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.standby import load_standby_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
@@ -72,6 +74,7 @@ class VersionKeeper:
 
     def keep_ended(
         self,
+        context: CommandContext,
         history: PathHistory,
         path: str,
         first: int,
@@ -90,7 +93,7 @@ class VersionKeeper:
         """
         policy = self._policies.nearest(path)
         versioning = self._tree.version_ids.versioning(path)
-        current = self._settle_current(path, versioning)
+        current = self._settle_current(context, path, versioning)
         passed_max = limit * self._meta.rules.keeping_passed_rows if may_pause else INTEGER_MAX
         # The caller guarantees that pruning has not passed ``first``: it runs in the same command, or holds a job.
         found = _find_ended(history, path, first, cursor or HistoryCursor(), limit, passed_max)
@@ -100,7 +103,7 @@ class VersionKeeper:
             if entry.is_kept:
                 self._reschedule(find_kept_data(self._db, path, _origin(entry)))
             elif policy is not None and policy.keeps_anything and not (first == 0 and entry in replaced):
-                self._keep(path, entry, current, versioning, is_backlog=first == 0)
+                self._keep(context, path, entry, current, versioning, is_backlog=first == 0)
         if entries and policy is not None and policy.versions is not None:
             self._delete_excess(path, policy.versions, excess_max or 2 * limit)
         return found
@@ -113,7 +116,7 @@ class VersionKeeper:
         if (row := find_kept_data(self._db, path, origin_of(current))) is not None:
             self.delete(row)
 
-    def _settle_current(self, path: str, versioning: Versioning) -> VersionRow | None:
+    def _settle_current(self, context: CommandContext, path: str, versioning: Versioning) -> VersionRow | None:
         """Return the current file at a path, if any, after removing the rows that it supersedes."""
         current = namespace.find(self._db, path)
         if current is None or current.is_directory:
@@ -121,11 +124,12 @@ class VersionKeeper:
         if (row := find_kept_data(self._db, path, origin_of(current))) is not None:  # it is current again
             self.delete(row)
         if _version_id(current, versioning) == NULL_ID and (row := find_kept_id(self._db, path, NULL_ID)):
-            self._supersede_null(row, versioning)
+            self._supersede_null(context, row, versioning)
         return current
 
     def _keep(
         self,
+        context: CommandContext,
         path: str,
         entry: VersionSpan | Removal,
         current: VersionRow | None,
@@ -139,7 +143,7 @@ class VersionKeeper:
         same_data = find_kept_data(self._db, path, _origin(entry))
         if same_data is not None and same_data.since >= history_position(entry):
             return
-        row = self.new_row(path, entry, versioning)
+        row = self.new_row(context, path, entry, versioning)
         if is_backlog and versioning.status is not None and _has_ended_before(row, entry, versioning):
             return
         # The entry has a reference of its own, so the content survives between this deletion and the insertion.
@@ -151,42 +155,42 @@ class VersionKeeper:
             if is_current_null or (other is not None and other.since > row.since):
                 if is_backlog or row.is_delete_marker or versioning.status == "Suspended":
                     return
-                row = self.with_new_id(row)
+                row = self.with_new_id(context, row)
                 self._record_id_change(path)
             elif other is not None:
-                self._supersede_null(other, versioning)
-        self.insert(row)
+                self._supersede_null(context, other, versioning)
+        self.insert(context, row)
 
-    def _supersede_null(self, row: KeptRow, versioning: Versioning) -> None:
+    def _supersede_null(self, context: CommandContext, row: KeptRow, versioning: Versioning) -> None:
         """Make way for a newer null version. As in S3, it replaces this one while versioning is suspended. Otherwise
         it is an old file that was moved here, which must not destroy a version."""
         is_replaceable = not self._is_needed_by_lock(row) and not self._tree.version_ids.is_of_former_bucket(row)
         if row.is_delete_marker or (versioning.status == "Suspended" and is_replaceable):
             self.delete(row)
         else:
-            self._change_id(row)
+            self._change_id(context, row)
 
-    def add_row(self, path: str, entry: VersionSpan | Removal) -> None:
+    def add_row(self, context: CommandContext, path: str, entry: VersionSpan | Removal) -> None:
         """Keep an entry that has ended and has no row, whatever the policy, so that it can be changed."""
         versioning = self._tree.version_ids.versioning(path)
-        row = self.new_row(path, entry, versioning)
+        row = self.new_row(context, path, entry, versioning)
         if row.version_id == NULL_ID:
-            if not self._is_newest_null(row):  # S3 shows such a version only if it is locked, and with this ID
+            if not self._is_newest_null(context, row):  # S3 shows such a version only if it is locked, and with this ID
                 row = _with_id(row, str(row.origin))
             elif (older := find_kept_id(self._db, path, NULL_ID)) is not None:
-                self._supersede_null(older, versioning)
-        self.insert(row)
+                self._supersede_null(context, older, versioning)
+        self.insert(context, row)
 
-    def insert(self, row: KeptRow) -> None:
+    def insert(self, context: CommandContext, row: KeptRow) -> None:
         """Add a row. If it is a restored copy of a former bucket's version, that version gives up its ID."""
         if load_bucket_deletion(self._db, row.path):
             other = find_kept_id(self._db, row.path, row.version_id)
             if other is not None and self._tree.version_ids.is_of_former_bucket(other):
-                self._change_id(other)
+                self._change_id(context, other)
         insert_kept_row(self._db, self._tree.contents, row)
 
-    def _change_id(self, row: KeptRow) -> None:
-        renamed = self.with_new_id(row)
+    def _change_id(self, context: CommandContext, row: KeptRow) -> None:
+        renamed = self.with_new_id(context, row)
         update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
         self._record_id_change(row.path)
 
@@ -195,8 +199,8 @@ class VersionKeeper:
         if self._meta.format >= Since.RECORDED_ID_CHANGES:
             record_version_change(self._db, self._meta, path)
 
-    def _is_newest_null(self, row: KeptRow) -> bool:
-        settled = self._tree.revision_before_command
+    def _is_newest_null(self, context: CommandContext, row: KeptRow) -> bool:
+        settled = context.progress.revision_before_step
         try:
             found = find_versions(
                 self._db,
@@ -204,14 +208,16 @@ class VersionKeeper:
                 row.path,
                 [NULL_ID],
                 self._meta.rules,
-                self._tree.count_searched_rows,
+                partial(self._tree.count_searched_rows, context),
                 settled,
             )
         except (HistoryTooLong, MalformedSetting):
             return False
         return NULL_ID in found and _origin(found[NULL_ID].entry) == row.origin
 
-    def new_row(self, path: str, entry: VersionSpan | Removal, versioning: Versioning) -> KeptRow:
+    def new_row(
+        self, context: CommandContext, path: str, entry: VersionSpan | Removal, versioning: Versioning
+    ) -> KeptRow:
         """Return the row for an entry that has ended. Without versioning, it keeps its stored ID or gets a new one,
         for the time when there is."""
         if isinstance(entry, Removal):
@@ -232,7 +238,7 @@ class VersionKeeper:
             version_id = versioning.version_id(stored_id, origin)
         if not version_id and stored_id != NULL_ID:  # such as after its bucket was renamed
             version_id = stored_id
-        row = _with_id(row, version_id or self._tree.version_ids.generate(row.origin))
+        row = _with_id(row, version_id or self._tree.version_ids.generate(context, row.origin))
         return self.scheduled(row)
 
     def scheduled(self, row: KeptRow) -> KeptRow:
@@ -318,8 +324,8 @@ class VersionKeeper:
             insert_withheld_row(self._db, self._meta, self._tree.contents, row)
         self.delete(row)
 
-    def with_new_id(self, row: KeptRow) -> KeptRow:
-        return _with_id(row, self._tree.version_ids.generate(row.origin))
+    def with_new_id(self, context: CommandContext, row: KeptRow) -> KeptRow:
+        return _with_id(row, self._tree.version_ids.generate(context, row.origin))
 
     def delete(self, row: KeptRow) -> None:
         delete_kept_row(self._db, self._tree.contents, row)

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from raftfs.common import paths
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.queries.path_history import PathHistory
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.tables.version_changes import record_version_change
@@ -40,7 +41,7 @@ class KeepingJobs:
         self._meta = meta
         self._keeper = keeper
 
-    def start(self, path: str, first: int, budget: int) -> int:
+    def start(self, context: CommandContext, path: str, first: int, budget: int) -> int:
         """Add a job, run it for about ``budget`` rows, and return their number. It absorbs earlier jobs of the path."""
         (earliest,) = self._db.execute("SELECT min(first) FROM keeping_job WHERE path = ?", (path,)).fetchone()
         if earliest is not None:
@@ -48,19 +49,19 @@ class KeepingJobs:
             self._db.execute("DELETE FROM keeping_job WHERE path = ?", (path,))
         added = self._db.execute("INSERT INTO keeping_job VALUES (NULL, ?, ?, '', NULL, NULL, NULL)", (path, first))
         assert added.lastrowid is not None
-        return self._run(KeepingJob(added.lastrowid, path, first), budget) if budget > 0 else 0
+        return self._run(context, KeepingJob(added.lastrowid, path, first), budget) if budget > 0 else 0
 
-    def run_oldest(self, budget: int) -> int:
+    def run_oldest(self, context: CommandContext, budget: int) -> int:
         """Run the jobs in order for about ``budget`` rows, and return the number of rows."""
         done = 0
         while done < budget:
             row = self._db.execute("SELECT * FROM keeping_job ORDER BY id LIMIT 1").fetchone()
             if row is None:
                 break
-            done += self._run(KeepingJob._make(row), budget - done)
+            done += self._run(context, KeepingJob._make(row), budget - done)
         return done
 
-    def _run(self, job: KeepingJob, budget: int) -> int:
+    def _run(self, context: CommandContext, job: KeepingJob, budget: int) -> int:
         history = PathHistory(self._db, self._meta.revision)
         passed_per_row = self._meta.rules.keeping_passed_rows  # rows that are only read cost less
         key = job.after
@@ -82,7 +83,9 @@ class KeepingJobs:
                 key = search.found
                 search = None
             path = paths.join(job.path, key)
-            step = self._keeper.keep_ended(history, path, job.first, max(1, budget - done + 1), cursor, may_pause=True)
+            step = self._keeper.keep_ended(
+                context, history, path, job.first, max(1, budget - done + 1), cursor, may_pause=True
+            )
             cursor = step.following
             done += len(step.entries) + step.passed_rows // passed_per_row
             if step.entries:

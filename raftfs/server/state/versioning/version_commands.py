@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -11,6 +12,7 @@ from raftfs.common.disk.file_attributes import MTIME
 from raftfs.common.lifecycle_rules import TAGS_KEY
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result, SetPublic, TagVersion
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.tree import FileTree, require_existing, require_revision_matches
 from raftfs.server.state.guards import Check, Handler
@@ -40,34 +42,40 @@ class VersionCommandHandler:
     def checks(self) -> dict[type, Check]:
         return {Forget: self._forget}
 
-    def find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
+    def find(self, context: CommandContext, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
         check_path(path, self._meta.rules)
-        settled = self._tree.revision_before_command
+        settled = context.progress.revision_before_step
         try:
             return find_versions(
-                self._db, self._meta.revision, path, ids, self._meta.rules, self._tree.count_searched_rows, settled
+                self._db,
+                self._meta.revision,
+                path,
+                ids,
+                self._meta.rules,
+                partial(self._tree.count_searched_rows, context),
+                settled,
             )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
 
     # Deleting
 
-    def _forget(self, forget_in_history: Handler, command: Forget) -> Result:
+    def _forget(self, forget_in_history: Handler, context: CommandContext, command: Forget) -> Result:
         if self._meta.format < Since.KEPT_VERSIONS:
-            return forget_in_history(command)
+            return forget_in_history(context, command)
         requested = len(command.revisions) + len(command.version_ids)
         check_range("number of revisions and version IDs", requested, 1, self._meta.rules.transaction_operations_max)
         revisions = set(command.revisions)
         id_by_revision = dict[int, str]()
         if command.version_ids:
-            for version_id, found in self.find(command.path, command.version_ids).items():
+            for version_id, found in self.find(context, command.path, command.version_ids).items():
                 revisions |= found.revisions
                 id_by_revision[found.entry.revision] = version_id
             if not revisions:
                 return Result(Code.OK, self._meta.revision)
         before = self._meta.revision
         # First, because object lock may reject it, and because it may reinstate a version from its kept row.
-        result = forget_in_history(replace(command, revisions=sorted(revisions)))
+        result = forget_in_history(context, replace(command, revisions=sorted(revisions)))
         if self._meta.revision != before:  # without a policy, the keeper does not look at the path
             self._keeper.drop_row_of_current(command.path)
 
@@ -98,13 +106,15 @@ class VersionCommandHandler:
 
     # Attributes
 
-    def set_public(self, command: SetPublic) -> Result:
+    def set_public(self, context: CommandContext, command: SetPublic) -> Result:
         path = command.path
         check_path(path, self._meta.rules)
-        if command.version_id and (span := self._require_version(path, command.version_id)).until is not None:
+        if command.version_id and (span := self._require_version(context, path, command.version_id)).until is not None:
             if command.public:
                 raise Rejected(Code.INVALID, f"only the current version of {path} can be made public")
-            return self._amend(path, span, replace(namespace.decode_record(span.version.metadata), public_at=b""))
+            return self._amend(
+                context, path, span, replace(namespace.decode_record(span.version.metadata), public_at=b"")
+            )
         present = require_existing(path, namespace.find(self._db, path))
         if command.if_match is not None:
             require_revision_matches(path, present, command.if_match)
@@ -112,12 +122,12 @@ class VersionCommandHandler:
         public_at = namespace.path_digest(path) if command.public else b""
         if public_at == record.public_at:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(path, present))
-        if self._tree.has_stale_mtime(present):
+        if self._tree.has_stale_mtime(context, present):
             record = replace(record, metadata={key: value for key, value in record.metadata.items() if key != MTIME})
         return self._tree.replace_record(path, present, replace(record, public_at=public_at))
 
-    def tag_version(self, command: TagVersion) -> Result:
-        span = self._require_version(command.path, command.version_id)
+    def tag_version(self, context: CommandContext, command: TagVersion) -> Result:
+        span = self._require_version(context, command.path, command.version_id)
         if span.until is None:
             raise Rejected(Code.PRECONDITION_FAILED, f"this is the current version of {command.path}: set its metadata")
         record = namespace.decode_record(span.version.metadata)
@@ -125,17 +135,17 @@ class VersionCommandHandler:
         if command.tags is not None:
             metadata[TAGS_KEY] = command.tags
         check_metadata(metadata, self._meta.rules)
-        return self._amend(command.path, span, replace(record, metadata=metadata))
+        return self._amend(context, command.path, span, replace(record, metadata=metadata))
 
-    def _require_version(self, path: str, version_id: str) -> VersionSpan:
-        found = self.find(path, [version_id]).get(version_id)
+    def _require_version(self, context: CommandContext, path: str, version_id: str) -> VersionSpan:
+        found = self.find(context, path, [version_id]).get(version_id)
         if found is None:
             raise Rejected(Code.NOT_FOUND, f"{path} has no version {version_id!r}")
         if isinstance(found.entry, Removal):
             raise Rejected(Code.INVALID, f"version {version_id!r} of {path} is a delete marker")
         return found.entry
 
-    def _amend(self, path: str, span: VersionSpan, record: VersionRecord) -> Result:
+    def _amend(self, context: CommandContext, path: str, span: VersionSpan, record: VersionRecord) -> Result:
         """Change the record of a noncurrent version. Snapshots and other paths may share its row in the history, so
         the change goes into a kept row, which takes precedence."""
         amended = span.version._replace(metadata=namespace.encode_record(record))
@@ -144,5 +154,5 @@ class VersionCommandHandler:
                 metadata = namespace.encode_record(replace(record, version_id=present.version_id))
                 update_kept_row(self._db, present, metadata=metadata)
             else:
-                self._keeper.add_row(path, span._replace(version=amended))
+                self._keeper.add_row(context, path, span._replace(version=amended))
         return Result(Code.OK, self._meta.revision, namespace.to_stat(path, amended))

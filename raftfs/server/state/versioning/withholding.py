@@ -3,15 +3,16 @@ the version at once, but deletes it only when it is due, and an administrator ca
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
 
 from raftfs.common.buckets import NULL_ID
 from raftfs.server.state.commands import Code, Forget, ReleaseWithheld, Result, WithholdVersions
+from raftfs.server.state.context import CommandContext
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.guards import Handler
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, is_file_or_delete_marker
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.tables import namespace
@@ -44,9 +45,7 @@ from raftfs.server.state.versioning.keeper import VersionKeeper
 class WithholdingCommandHandler:
     """``forget`` applies a ``Forget`` to the ordinary history."""
 
-    def __init__(
-        self, tree: FileTree, standby: StandbyState, keeper: VersionKeeper, forget: Callable[[Forget], Result]
-    ) -> None:
+    def __init__(self, tree: FileTree, standby: StandbyState, keeper: VersionKeeper, forget: Handler) -> None:
         self._tree = tree
         self._db = tree.db
         self._meta = tree.meta
@@ -54,7 +53,7 @@ class WithholdingCommandHandler:
         self._keeper = keeper
         self._forget = forget
 
-    def withhold(self, command: WithholdVersions) -> Result:
+    def withhold(self, context: CommandContext, command: WithholdVersions) -> Result:
         rules = self._meta.rules
         maximum = rules.transaction_operations_max
         check_range("number of versions", sum(map(len, command.revisions.values())), 1, maximum)
@@ -70,12 +69,14 @@ class WithholdingCommandHandler:
                 break
             rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rules.undelete_rows_max))
             entries = [one for one in rows if is_file_or_delete_marker(one)]
-            self._withhold_versions_of_path(path, revisions, entries)
+            self._withhold_versions_of_path(context, path, revisions, entries)
             scanned += len(rows)
             finished += 1
         return Result(Code.OK, self._meta.revision, pruned=finished)
 
-    def _withhold_versions_of_path(self, path: str, revisions: list[int], entries: list[VersionSpan | Removal]) -> None:
+    def _withhold_versions_of_path(
+        self, context: CommandContext, path: str, revisions: list[int], entries: list[VersionSpan | Removal]
+    ) -> None:
         """``entries``: the path's ordinary history, newest first."""
         by_origin = dict[int, list[VersionSpan | Removal]]()
         origins = dict[int, int]()  # by revision
@@ -91,7 +92,7 @@ class WithholdingCommandHandler:
                 continue
             row = row or find_kept_data(self._db, path, origin)
             if row is None and same_data:
-                row = self._keeper.new_row(path, same_data[0], self._tree.version_ids.versioning(path))
+                row = self._keeper.new_row(context, path, same_data[0], self._tree.version_ids.versioning(path))
             if row is not None:
                 self._withhold_version(row, same_data)
 
@@ -123,7 +124,7 @@ class WithholdingCommandHandler:
         if self._db.execute(query, (row.origin, row.path)).rowcount:
             release_delete_marker_id(self._db, row.origin)
 
-    def release(self, command: ReleaseWithheld) -> Result:
+    def release(self, context: CommandContext, command: ReleaseWithheld) -> Result:
         check_path(command.path, self._meta.rules)
         limit = self._meta.rules.keeping_rows_per_command
         rows = select_withheld_rows(self._db, "path = :top ORDER BY id LIMIT :limit", top=command.path, limit=limit)
@@ -133,20 +134,20 @@ class WithholdingCommandHandler:
         # The withheld row is deleted last: restoring and erasing both need its content.
         for row in rows:
             if command.restore:
-                self._restore(row.kept)
+                self._restore(context, row.kept)
             else:
-                self._erase(row)
+                self._erase(context, row)
             delete_withheld_row(self._db, self._tree.contents, row)
         return Result(Code.OK, self._meta.revision, pruned=len(rows))
 
-    def _restore(self, row: KeptRow) -> None:
+    def _restore(self, context: CommandContext, row: KeptRow) -> None:
         """The policy that has expired the version may still be in place, so it applies only after a grace period."""
         if self._is_present(row):
             return
         if row.version_id == NULL_ID and self._has_id(row.path, NULL_ID):
             if row.is_delete_marker:
                 return
-            row = self._keeper.with_new_id(row)
+            row = self._keeper.with_new_id(context, row)
         due_ms = self._meta.clock_ms + self._meta.rules.withheld_ms_min
         insert_kept_row(self._db, self._tree.contents, row._replace(due_ms=due_ms))
         record_version_change(self._db, self._meta, row.path)
@@ -164,7 +165,7 @@ class WithholdingCommandHandler:
         kept = find_kept_id(self._db, path, version_id)
         return kept is not None and kept.version_id == version_id
 
-    def _erase(self, row: WithheldRow) -> None:
+    def _erase(self, context: CommandContext, row: WithheldRow) -> None:
         """Unlike the expiry of a row, this also deletes the hidden history, and requests secure erasure."""
         kept = row.kept
         if kept.is_delete_marker or self._is_current_or_locked(kept.path, kept.origin):
@@ -174,7 +175,7 @@ class WithholdingCommandHandler:
         enqueue_unless_in_history(self._db, self._meta, kept.version)
         if row.revisions:
             with suppress(Rejected):  # pruning deletes these rows in any case
-                self._forget(Forget(kept.path, row.revisions))
+                self._forget(context, Forget(kept.path, row.revisions))
 
 
 def _origin(entry: VersionSpan | Removal) -> int:
