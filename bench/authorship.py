@@ -8,16 +8,18 @@ import time
 from pathlib import Path
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.overrides import override
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, Grant, TokenCreate, encode
-from raftfs.server.state.context import CommandContext
 
 ROUNDS, ENTRIES, PUTS_PER_ENTRY, PUT_BYTES = 15, 50, 16, 4096
 
 
 class WithoutAuthors(StateMachine):
-    def _record_authors(self, context: CommandContext, before: int) -> None:
-        pass
+    def __init__(self, path: Path, *, version: int) -> None:
+        super().__init__(path, version=version)
+        override(self._parts.tokens, author_of=lambda _envelope: None)
+        override(self._parts.authorship, record=lambda _revision, _author: None)
 
 
 def cpu_us_per_put(kind: type[StateMachine], writers: int) -> float:

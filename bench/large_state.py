@@ -84,9 +84,9 @@ def _apply_puts(data_dir: Path, files: int, members: list[str]) -> tuple[int, in
             puts = [_encode_put(number, members) for number in numbers]
             results = state.apply(state.applied_index + 1, state.applied_term, puts)
             verify(all(result.code == commands.Code.CREATED for result in results), f"a put failed: {results[0]}")
-            state.empty_wal_if_too_large()
+            state.wal.empty_if_too_large()
         state.apply(state.applied_index + 1, state.applied_term, [])
-        state.checkpoint()
+        state.wal.checkpoint()
         return state.applied_index, state.applied_term
 
 

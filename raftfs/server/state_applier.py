@@ -43,8 +43,8 @@ class StateApplier:
         # These entries were in the deferred transaction, and their clients already have the results.
         results: list[list[Any]] = [[] for entry in entries if entry.index <= self._state.applied_index]
         while rest := [(one.index, one.term, one.commands, one.configuration) for one in entries[len(results) :]]:
-            if self._state.needs_maintenance:
-                self._state.empty_wal_if_too_large()
+            if self._state.wal.needs_emptying:
+                self._state.wal.empty_if_too_large()
             if len(rest) > 1 and (applied := self._state.apply_together(rest)):
                 results += (entry_results for entry_results, _ in applied)
                 continue
@@ -61,7 +61,7 @@ class StateApplier:
         try:
             return list(self._state.apply(*arguments))
         except StorageFull:
-            self._state.try_empty_wal()  # on a small disk, the database's write-ahead log may be using the space
+            self._state.wal.try_empty()  # on a small disk, the database's write-ahead log may be using the space
             return list(self._state.apply(*arguments))
 
     def try_apply_deferred(self, index: int, term: int, commands: Sequence[bytes]) -> list[Any] | None:
@@ -105,11 +105,11 @@ class StateApplier:
 
     @property
     def needs_maintenance(self) -> bool:
-        return self._state.needs_maintenance
+        return self._state.wal.needs_emptying
 
     def run_maintenance(self) -> None:
         self.commit_deferred()
-        self._state.empty_wal_if_too_large()
+        self._state.wal.empty_if_too_large()
 
     def run_on_state_machine(self, work: Callable[[StateMachine], T]) -> T:
         self.commit_deferred()
@@ -117,4 +117,4 @@ class StateApplier:
 
     def checkpoint(self) -> None:
         self.commit_deferred()
-        self._state.checkpoint()
+        self._state.wal.checkpoint()

@@ -226,6 +226,8 @@ READ_ONLY = {
     "undo/decisions",
     "undo/path_states",
     "undo/planning",
+    "upkeep/reclamation",
+    "upkeep/wal",
     "queries/export",
     "queries/glob",
     "queries/listing",
@@ -252,18 +254,7 @@ EXEMPT_CONSTANTS = {
     "access/sessions": {"_NAME_DIGITS"},  # never changes
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
-    "machine": {
-        "STATE_ENTRY_CALM_BYTES",
-        "STATE_WAL_CALM_BYTES",
-        "STATE_WAL_BYTES",
-        "STATE_HASH_ENTRIES",
-        "STATE_HASHES_MAX",
-        "RECLAIM_FREE_PARTS",
-        "RECLAIM_STEP_BYTES",
-        "RECLAIM_STEP_ROWS",
-        "STATE_TRANSACTION_BYTES",
-        "STATE_TRANSACTION_ROWS",
-    },
+    "machine": {"STATE_HASH_ENTRIES", "STATE_HASHES_MAX", "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS"},
     "tables/version_changes": {"_BACKGROUND", "_EXPORT_EDITION"},  # the latter is only in the cursors of reads
     "storage/released_chunks": {"UNNEEDED_CHUNKS_MAX"},
     "tables/time_index": {"_MINUTE_MS"},  # never changes

@@ -56,6 +56,8 @@ FORBIDDEN = [
     ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
     ("raftfs/server/service/chunk_replication/x.py", "import raftfs.server.service.files", "server.service"),
     ("raftfs/server/state/storage/x.py", "import raftfs.server.state.files", "server.state"),
+    ("raftfs/server/state/applying/x.py", "import raftfs.server.state.upkeep.wal", "no-upkeep"),
+    ("raftfs/server/state/applying/x.py", "import raftfs.server.state.storage.repacking", "no-upkeep"),
     ("raftfs/server/consensus/core/x.py", "import raftfs.server.consensus.transport", "server.consensus"),
     ("raftfs/client/http/x.py", "import raftfs.client.api", "client"),
     ("raftfs/client/synchronization/deletion_limit.py", "from . import two_way", "client.synchronization"),

@@ -67,24 +67,24 @@ NEXT_EDITS: Sequence[SourceEdit] = (
         f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={NEXT_COPY_ENTRIES_MAX})\n",
     ),
     (
-        "server/state/machine.py",
-        "            c.MakeDirectory: self._tree.make_directory,\n",
-        "            c.MakeDirectory: self._make_directory,\n            c.Stamp: self._stamp,\n",
+        "server/state/applying/handlers.py",
+        "        c.MakeDirectory: tree.make_directory,\n",
+        "        c.MakeDirectory: partial(_make_directory, tree),\n        c.Stamp: partial(_stamp, tree),\n",
     ),
     (
-        "server/state/machine.py",
-        "    def _rejection_result(self",
-        "    def _stamp(self, context, command):\n"
-        "        self._db.execute('INSERT INTO stamp VALUES (?, ?)', (command.path, self._meta.clock_ms))\n"
-        "        return Result(Code.OK, self._meta.revision)\n"
+        "server/state/applying/handlers.py",
+        "def _file_handlers(",
+        "def _stamp(tree, context, command):\n"
+        "    tree.db.execute('INSERT INTO stamp VALUES (?, ?)', (command.path, tree.meta.clock_ms))\n"
+        "    return Result(Code.OK, tree.meta.revision)\n"
         "\n"
-        "    def _make_directory(self, context, command):\n"
-        "        made = self._tree.make_directory(context, command)\n"
-        "        if command.label:\n"
-        "            self._tree.set_metadata(context, c.SetMetadata(command.path, {'label': command.label}))\n"
-        "        return made\n"
+        "def _make_directory(tree, context, command):\n"
+        "    made = tree.make_directory(context, command)\n"
+        "    if command.label:\n"
+        "        tree.set_metadata(context, c.SetMetadata(command.path, {'label': command.label}))\n"
+        "    return made\n"
         "\n"
-        "    def _rejection_result(self",
+        "def _file_handlers(",
     ),
     ("server/state/files/tree.py", 'NOT_FOUND, f"{path} does not exist"', 'NOT_FOUND, f"there is nothing at {path}"'),
     (

@@ -101,7 +101,7 @@ class FakeCluster:
             open_reader=lambda: Reader(data_dir / "state.db"),
             clock=self.clock,
             space=self.spaces[name],
-            verify_pages=(lambda first, count: 0) if self._verify_reads else self.machines[name].verify_pages,
+            verify_pages=(lambda first, count: 0) if self._verify_reads else self.machines[name].integrity.verify_pages,
             hashes=lambda: self.machines[name].recent_state_hashes,
         )
 

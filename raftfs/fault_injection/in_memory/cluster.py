@@ -47,7 +47,7 @@ class InProcessNode:
             clock=SystemClock(),
             space=Space(config.data_dir, volume=self.volume),
             tokens_version=lambda: self._machine.tokens_version,
-            wal_position=lambda salts, frames: self._machine.wal_position(salts, frames),
+            wal_position=lambda salts, frames: self._machine.wal.position(salts, frames),
             buckets_version=lambda: self._machine.buckets_version,
             configuration_changed_at=lambda: self._machine.configuration_changed_at,
             is_under_object_lock=self._machine.is_under_object_lock,

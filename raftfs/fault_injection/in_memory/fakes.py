@@ -240,8 +240,8 @@ class FakeLog:
         for index in range(machine.applied_index + 1, len(self.entries) + 1):
             term, command = self.entries[index - 1]
             last = machine.apply(index, term, [command])[0]
-            if machine.needs_maintenance:
-                machine.empty_wal_if_too_large()
+            if machine.wal.needs_emptying:
+                machine.wal.empty_if_too_large()
         return last
 
 

@@ -153,6 +153,6 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     housekeeping: DatabaseReaderThread  # reads the database in a thread, for background work
     workers: WorkerPool
     background: BackgroundTasks
-    verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages
+    verify_pages: Callable[[int, int], int]  # see IntegrityChecker.verify_pages
     buckets: BucketCache
     holds: ReadHolds = msgspec.field(default_factory=ReadHolds)

@@ -3,7 +3,8 @@
 ``StateMachine.apply`` applies each entry in one SQLite transaction: its changes, its results by idempotency key, the
 applied index and a rolling state hash. The command handlers are in ``files``, ``chunks``, ``history``, ``erasure``,
 ``keys``, ``versioning``, ``locking`` and ``access``, the tables in ``tables`` and ``version_tables``, and the database
-engine in ``storage``. ``Reader`` runs ``queries`` in other threads. Start reading at ``commands``, then ``machine``.
+engine in ``storage``. ``Reader`` runs ``queries`` in other threads. ``upkeep`` maintains one member's files.
+Start reading at ``commands``, then ``machine`` and ``applying``.
 
 This code must be deterministic: it never uses a clock, random numbers, the network or the environment. A client error
 is a result. An exception means a full or corrupt disk or a bug, and rolls back the whole entry.
@@ -17,7 +18,7 @@ from raftfs.server.state.database_copies import (
 )
 from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.lease_claims import Claim, Lease
-from raftfs.server.state.machine import ReclaimProgress, StateMachine
+from raftfs.server.state.machine import StateMachine
 from raftfs.server.state.object_lock_records import DefaultRetention, ObjectLock, ObjectLockConfiguration, Retention
 from raftfs.server.state.queries.chunk_usage import ChunkUse
 from raftfs.server.state.queries.events import Change, Event, changes_seen_under_prefix
@@ -28,6 +29,7 @@ from raftfs.server.state.queries.version_lookup import with_version_id
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.schema import AppliedLogPosition, reject_newer_format
+from raftfs.server.state.upkeep.reclamation import ReclaimProgress
 from raftfs.server.state.version_tables.history_policies import StoredHistoryPolicy
 from raftfs.server.state.version_tables.locked_versions import LockedVersion
 

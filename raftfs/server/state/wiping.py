@@ -22,19 +22,19 @@ def wipe_deleted_data(machine: StateMachine) -> Iterator[bool]:
         last, steps = None, 0
         while last != 0:
             yield from _retry_until_wal_is_empty(machine)
-            last, steps = machine.wipe_unused_page_space(last), steps + 1
+            last, steps = machine.wiper.wipe_unused_page_space(last), steps + 1
             yield True
         if steps == 1:
             break
     yield from _retry_until_wal_is_empty(machine)
     with machine.node_local_transaction():  # records that the packs are synced to their ends
         pass
-    yield from (True for _ in machine.pack_wiper.scan())
+    yield from (True for _ in machine.wiper.packs.scan())
     yield from _retry_until_wal_is_empty(machine)
-    yield from (True for _ in machine.pack_wiper.wipe())
-    machine.checkpoint()
+    yield from (True for _ in machine.wiper.packs.wipe())
+    machine.wal.checkpoint()
 
 
 def _retry_until_wal_is_empty(machine: StateMachine) -> Iterator[bool]:
-    while not machine.try_empty_wal():
+    while not machine.wal.try_empty():
         yield False

@@ -67,7 +67,7 @@ def node(tmp_path: Path) -> Path:
             state.apply(index, 3, [] if held else [encode(Envelope(MakeDirectory(f"/d{index}"), index))], held)
     journal.setCurrentTerm(7, "n3")
     journal.close()
-    state.checkpoint()
+    state.wal.checkpoint()
     state.close()
     store = ChunkStore(data_dir / "chunks")
     store.put(hash_chunk(b"a chunk"), b"a chunk")

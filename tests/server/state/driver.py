@@ -70,13 +70,13 @@ class Driver:
 
     def apply_entry(self, *envelopes: bytes) -> list[Result]:
         results = self.machine.apply(self.machine.applied_index + 1, 1, envelopes)
-        if self.machine.needs_maintenance:
-            self.machine.empty_wal_if_too_large()
+        if self.machine.wal.needs_emptying:
+            self.machine.wal.empty_if_too_large()
         return results
 
     def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimProgress:
         """Reclaim space until nothing is left or a reader blocks progress."""
-        while (result := self.machine.reclaim_disk_space(2**40, pressure)) is ReclaimProgress.PART:
+        while (result := self.machine.space.reclaim(2**40, pressure)) is ReclaimProgress.PART:
             pass
         return result
 

@@ -7,6 +7,7 @@ from typing import get_args
 
 import pytest
 
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import BaseCommand, Standby, added_fields
@@ -55,12 +56,12 @@ def test_added_fields_come_last_in_the_order_of_their_formats():
 
 
 def test_every_command_has_a_handler(machine):
-    assert machine._handlers.keys() == set(COMMANDS)
+    assert handlers_of(machine).keys() == set(COMMANDS)
 
 
 def test_object_lock_guards_every_command_that_changes_files(machine):
     changing = {kind for kind in COMMANDS if kind.properties.standby is not Standby.ACCEPTS}
-    assert changing - machine._object_lock.checks().keys() == {
+    assert changing - machine._parts.object_lock.checks().keys() == {
         c.MakeDirectory,  # replaces nothing
         c.ImportDirectory,
         c.DeleteKeys,  # these two consist of guarded steps

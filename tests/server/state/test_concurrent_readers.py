@@ -51,7 +51,7 @@ def test_concurrent_readers_see_only_whole_entries(tmp_path: Path) -> None:
         commands = [encode(Envelope(CommitFile(path, len(data), data=data), index)) for path in ("/one", "/two")]
         machine.apply(index, 1, commands)
         if index % 100 == 0:
-            machine.checkpoint()
+            machine.wal.checkpoint()
     for thread in threads:
         thread.join()
     machine.close()

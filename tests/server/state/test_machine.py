@@ -20,6 +20,7 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.consensus import CommittedEntry
 from raftfs.server.state import AppliedLogPosition, Reader, StateMachine
 from raftfs.server.state.commands import (
@@ -224,8 +225,8 @@ def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
     def bug(context: CommandContext, command: object) -> object:
         raise ZeroDivisionError
 
-    good = driver.machine._handlers[Remove]
-    driver.machine._handlers[Remove] = bug  # type: ignore[assignment]
+    good = handlers_of(driver.machine)[Remove]
+    handlers_of(driver.machine)[Remove] = bug  # type: ignore[assignment]
     entry = [
         encode(Envelope(command, 10_000, key))
         for command, key in ((CommitFile("/d/x", 1, data=b"x", parents=True), "k"), (Remove("/f"), None))
@@ -234,21 +235,21 @@ def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
         driver.apply_entry(*entry)
     assert (driver.reader.applied_position(), driver.observable_state()) == (before, rows)
     assert driver.reader.run_query(load_stored_result, "k") is None
-    driver.machine._handlers[Remove] = good
+    handlers_of(driver.machine)[Remove] = good
     results = driver.apply_entry(*entry)
     assert [(result.code, result.revision) for result in results] == [(Code.CREATED, 2), (Code.OK, 3)]
     assert {driver.stat(path).inode for path in ("/d", "/d/x")} == {3, 4}, "counters went back too"
 
 
 def test_handler_that_writes_before_rejecting_raises_runtime_error(driver: Driver) -> None:
-    make = driver.machine._handlers[MakeDirectory]
+    make = handlers_of(driver.machine)[MakeDirectory]
 
     def wrong(context: CommandContext, command: Remove) -> object:
         make(context, MakeDirectory("/half"))
         return remove(context, command)
 
-    remove = driver.machine._handlers[Remove]
-    driver.machine._handlers[Remove] = wrong  # type: ignore[assignment]
+    remove = handlers_of(driver.machine)[Remove]
+    handlers_of(driver.machine)[Remove] = wrong  # type: ignore[assignment]
     with pytest.raises(RuntimeError, match="rejected command modified"):
         driver.do(Remove("/none"))
     assert driver.reader.run_query(stat_path, "/half") is None
@@ -274,11 +275,11 @@ def test_batching_of_commands_does_not_change_the_state(
     entries = draw(seed, 60)
     many = [[command for entry in entries[at : at + 20] for command in entry] for at in range(0, len(entries), 20)]
     with closing(StateMachine(tmp_path / "each", version=FORMAT_VERSION)) as machine:
-        rows = machine._rows
+        rows = machine._parts.rows
         rows.prefetcher.expect_paths = lambda files: None  # type: ignore[method-assign]
-        machine._tree._can_use_fast_create = lambda command: False  # type: ignore[method-assign]
-        machine._tree._try_remove_file_fast = lambda context, command: None  # type: ignore[method-assign]
-        machine._idempotency.expect_keys = lambda keys: None  # type: ignore[method-assign]
+        machine._parts.tree._can_use_fast_create = lambda command: False  # type: ignore[method-assign]
+        machine._parts.tree._try_remove_file_fast = lambda context, command: None  # type: ignore[method-assign]
+        machine._parts.idempotency.expect_keys = lambda keys: None  # type: ignore[method-assign]
 
         def add(table: str, row: Sequence[Any]) -> None:
             InsertBuffer.add(rows, table, row)
@@ -368,7 +369,7 @@ def test_killed_process_recovers_a_prefix_of_the_log_and_catches_up(tmp_path: Pa
 
 def test_checkpoint_moves_the_whole_wal_into_the_database_file(driver: Driver, tmp_path: Path) -> None:
     driver.put("/f", b"1" * 5_000)
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     assert driver.path.with_name("state.db-wal").stat().st_size == 0
     copy = tmp_path / "copy.db"
     copy.write_bytes(driver.path.read_bytes())
@@ -382,7 +383,7 @@ def test_checkpoint_does_not_disturb_an_open_read_transaction(driver: Driver) ->
     with driver.reader.transaction():
         assert driver.read("/f") == b"1"
         driver.put("/f", b"2")
-        driver.machine.checkpoint()
+        driver.machine.wal.checkpoint()
         assert driver.read("/f") == b"1"
     assert driver.read("/f") == b"2"
 
@@ -538,6 +539,6 @@ def test_relative_database_path_survives_a_change_of_working_directory(tmp_path:
     finally:
         os.chdir(before)
     machine.apply(1, 1, [])
-    machine.checkpoint()
+    machine.wal.checkpoint()
     machine.close()
     assert (tmp_path / "state.db").exists()

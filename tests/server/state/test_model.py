@@ -18,6 +18,7 @@ from hypothesis import HealthCheck, settings
 from raftfs.errors import Pruned
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Append,
@@ -70,7 +71,7 @@ class SqlBug:
     after: str = ""
 
     def __call__(self, machine: StateMachine) -> None:
-        right = machine._handlers[self.command]
+        right = handlers_of(machine)[self.command]
 
         def wrong(context: CommandContext, command: Any) -> Result:
             self._run_sql(machine, self.before)
@@ -79,23 +80,23 @@ class SqlBug:
                 self._run_sql(machine, self.after)
             return result
 
-        machine._handlers[self.command] = wrong
+        handlers_of(machine)[self.command] = wrong
 
     @staticmethod
     def _run_sql(machine: StateMachine, statements: str) -> None:
         for statement in filter(None, statements.split(";")):
-            machine._rows.flush()
+            machine._parts.rows.flush()
             machine._db.execute(statement)
 
 
 def ignore_idempotency_keys(machine: StateMachine) -> None:
-    machine._idempotency.find_result_to_replay = lambda key, fingerprint: None  # type: ignore[method-assign]
-    machine._idempotency.store_result = lambda key, fingerprint, code, encoded: None  # type: ignore[method-assign]
+    machine._parts.idempotency.find_result_to_replay = lambda key, fingerprint: None  # type: ignore[method-assign]
+    machine._parts.idempotency.store_result = lambda key, fingerprint, code, encoded: None  # type: ignore[method-assign]
 
 
 def ignore_preconditions(machine: StateMachine) -> None:
-    right = machine._handlers[CommitFile]
-    machine._handlers[CommitFile] = lambda context, command: right(
+    right = handlers_of(machine)[CommitFile]
+    handlers_of(machine)[CommitFile] = lambda context, command: right(
         context, msgspec.structs.replace(command, if_match=None)
     )
 
@@ -110,15 +111,15 @@ def forget_versions_in_snapshots(machine: StateMachine) -> None:
 
 
 def drop_rename_events(machine: StateMachine) -> None:
-    right = machine._events.add
-    machine._events.add = lambda since, changes: (  # type: ignore[method-assign]
+    right = machine._parts.events.add
+    machine._parts.events.add = lambda since, changes: (  # type: ignore[method-assign]
         None if changes[0].kind == "renamed" else right(since, changes)
     )
 
 
 def drop_replaced_flag_from_events(machine: StateMachine) -> None:
-    right = machine._events.add
-    machine._events.add = lambda since, changes: right(  # type: ignore[method-assign]
+    right = machine._parts.events.add
+    machine._parts.events.add = lambda since, changes: right(  # type: ignore[method-assign]
         since, [msgspec.structs.replace(change, replaced=False) for change in changes]
     )
 

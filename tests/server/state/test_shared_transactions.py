@@ -115,7 +115,7 @@ def put_entry(index: int, path: str, size: int = 600) -> CommittedEntry:
 
 
 def prune_without_buffered_rows(machine: StateMachine) -> None:
-    override(machine, _may_prune_buffered_rows=lambda *_: False)
+    override(machine._applier, _may_prune_buffered_rows=lambda *_: False)
 
 
 def test_comparison_finds_pruning_that_misses_buffered_rows(tmp_path: Path) -> None:

@@ -29,8 +29,8 @@ def test_replicated_paths_stay_unchanged(tmp_path: Path, seed: int) -> None:
 )
 def test_command_that_the_standby_does_not_check_is_found(tmp_path: Path, unchecked: type, violation: str) -> None:
     def plant(machine: StateMachine) -> None:
-        check = machine._standby.check
-        override(machine._standby, check=lambda command: isinstance(command, unchecked) or check(command))
+        check = machine._parts.standby.check
+        override(machine._parts.standby, check=lambda command: isinstance(command, unchecked) or check(command))
 
     runs = (StateSearch(seed, tmp_path / f"{seed}.db", plant).run_on_standby(SCRIPTS, "/") for seed in range(20))
     with pytest.raises(Violation, match=violation):

@@ -44,8 +44,10 @@ UNREDACTED = {
     "common.outgoing.sessions": "response",
     "server.chunks.reader": "data",
     "server.service.proposals": "data",
+    "server.state.applying.entries": "command commands entry hash_input",
+    "server.state.applying.envelopes": "command commands",
     "server.state.commands": "data fields",
-    "server.state.machine": "command commands entry hash_input",
+    "server.state.machine": "commands entry",
     # The URL of a share link, until it is routed, and in aiohttp's responses.
     "common.http.admission.controller": "target",
     "common.http.admission.policy": "path target",

@@ -38,7 +38,7 @@ FAULTS = [
     ("find_route", "link"),
     ("end_to_end_headers", "link"),
     ("Proposer._prepare_envelope", "key"),
-    ("StateMachine._apply_entry", "key"),  # last, because it stops the node
+    ("EntryApplier.apply", "key"),  # last, because it stops the node
 ]
 
 

@@ -45,7 +45,7 @@ def test_work_does_not_grow_with_the_state(small: dict[str, Cost], tmp_path: Pat
 @pytest.mark.deep
 def test_planted_scan_is_found(small: dict[str, Cost], tmp_path: Path) -> None:
     def expire_all_uploads_at_once(machine: StateMachine) -> None:
-        override(machine._tree._uploads, _rows_per_command=lambda: 2**62)
+        override(machine._parts.tree._uploads, _rows_per_command=lambda: 2**62)
 
     large = measure_costs(tmp_path / "state.db", 2 * SMALL_SIZE, expire_all_uploads_at_once)
     assert find_unbounded(small, large).keys() == {"CompleteMultipart", "UploadAbort", "UploadExpire"}

@@ -149,7 +149,7 @@ def test_old_release_stops_before_a_switch_to_an_unsupported_format(release: Rel
 
 @pytest.mark.deep
 def test_hash_comparison_detects_a_release_that_uses_its_new_format_too_early(tmp_path: Path) -> None:
-    no_check = ("server/state/machine.py", "if max(needed, envelope.format) > self._meta.format:", "if False:")
+    no_check = ("server/state/applying/entries.py", "if max(needed, envelope.format) > self._meta.format:", "if False:")
     early = build_release(tmp_path / "early", *NEXT_EDITS, no_check)
     entries = [[switch_format(UNDECIDED, FORMAT_VERSION)], next_format_commands(5_000)[1:]]
     assert state_hash(apply(tmp_path / "ours", entries)) != state_hash(apply(tmp_path / "theirs", entries, early))

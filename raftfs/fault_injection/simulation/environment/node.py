@@ -51,10 +51,11 @@ from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.state_snapshot_installation import install_state_snapshot
 from raftfs.server.service.service import Service
 from raftfs.server.state import AppliedLogPosition, Reader, ReclaimProgress, StateMachine
+from raftfs.server.state.applying.entries import LogEntry
 from raftfs.server.state.commands import Result
-from raftfs.server.state.machine import LogEntry
 from raftfs.server.state.storage.pack_writer import PackSizeLimits, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
+from raftfs.server.state.upkeep.reclamation import SpaceReclaimer
 from raftfs.server.state_applier import StateApplier
 
 EPOCH_MS: Final = 1_700_000_000_000
@@ -161,6 +162,7 @@ class CheckedStateMachine(StateMachine):
         super().__init__(path, packs=node.pack_sizes)
         self._node = node
         self._is_commit_failing = False
+        override(self.space, reclaim=self._reclaim_scaled)
 
     def apply(self, index: int, term: int, commands: Sequence[bytes], configuration: bytes | None = None) -> list[Any]:
         if self._node.machine.disk.free_bytes() <= sum(map(len, commands)):
@@ -204,7 +206,7 @@ class CheckedStateMachine(StateMachine):
 
     def _commit(self) -> None:
         if self._is_commit_failing:
-            self._write_buffered_entries()  # so that the packs have records that the rollback must discard
+            self._applier.flush()  # so that the packs have records that the rollback must discard
             raise StorageFull("no space left on the simulated disk")
         super()._commit()
 
@@ -220,9 +222,9 @@ class CheckedStateMachine(StateMachine):
             if self._node.machine.disk.free_bytes() <= sum(map(len, self._packs._unwritten.values())):
                 raise StorageFull("no space left on the simulated disk")
 
-    def reclaim_disk_space(self, free_bytes: int, pressure: DiskPressure) -> ReclaimProgress:
+    def _reclaim_scaled(self, free_bytes: int, pressure: DiskPressure) -> ReclaimProgress:
         scale = 1 if self._node.machine.disk.capacity_bytes is None else DISK_SIZE_SCALE
-        return super().reclaim_disk_space(free_bytes // scale, pressure)
+        return SpaceReclaimer.reclaim(self.space, free_bytes // scale, pressure)
 
     def close(self) -> None:
         """Close a dead process's database without a checkpoint, because its files are not used again."""
@@ -333,7 +335,7 @@ class SimNode:
         disk = self.machine.disk
         if self.process is not None:
             # Otherwise the WAL's size would inflate the capacity.
-            self.process.context.copy().run(self._applier.run_on_state_machine, StateMachine.try_empty_wal)
+            self.process.context.copy().run(self._applier.run_on_state_machine, lambda state: state.wal.try_empty())
         disk.capacity_bytes, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space

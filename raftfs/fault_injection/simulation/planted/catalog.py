@@ -26,6 +26,7 @@ from raftfs.fault_injection.simulation.planted import (
     protection_faults,
     retention_faults,
 )
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHORTAGE_SCENARIO, BugSpec
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
@@ -280,7 +281,7 @@ class TrustsLeaderClock(ClusterClock):
 
 def owner_of_guarded_handler(machine: StateMachine, command: type) -> Any:
     """Return the object that applies a command behind its guards."""
-    guarded: Any = machine._handlers[command]
+    guarded: Any = handlers_of(machine)[command]
     while isinstance(guarded, partial):
         guarded = guarded.args[-1]
     return guarded.__self__
@@ -313,16 +314,19 @@ def ignore_delegations(machine: StateMachine) -> None:
 
 def drop_delegated_locks(machine: StateMachine) -> None:
     """Planted bug: locks that were granted under a delegation are lost when the delegation is returned."""
-    give_back = machine._handlers[ReturnDelegation]
-    machine._handlers[ReturnDelegation] = lambda context, command: give_back(
+    give_back = handlers_of(machine)[ReturnDelegation]
+    handlers_of(machine)[ReturnDelegation] = lambda context, command: give_back(
         context, ReturnDelegation(command.path, command.lease, command.number, [])
     )
 
 
 def ignore_leases(machine: StateMachine) -> None:
     """Planted bug: a mount can still write after its lease has expired."""
-    apply = machine._apply_envelope
-    override(machine, _apply_envelope=lambda one, progress: apply(one and structs.replace(one, lease=None), progress))
+    apply = machine._applier._apply_envelope
+    override(
+        machine._applier,
+        _apply_envelope=lambda one, progress: apply(one and structs.replace(one, lease=None), progress),
+    )
 
 
 def report_divergent_hashes(machine: StateMachine) -> None:
@@ -332,7 +336,7 @@ def report_divergent_hashes(machine: StateMachine) -> None:
 
 def compose_from_stale_source(machine: StateMachine) -> None:
     """Planted bug: a file is composed from the content that its source had when the request started."""
-    override(machine._tree, _check_source=lambda source: None)
+    override(machine._parts.tree, _check_source=lambda source: None)
 
 
 def read_before_deferred_commit(service: Service) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.fault_injection.simulation.planted.chunk_faults import keep_grace_period_on_release, keeping_grace_periods
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition
 from raftfs.server.service.service import Service
@@ -95,7 +96,7 @@ def evict_with_stale_confirmations(service: Service) -> None:
 
 def accept_ownerless_slots(machine: StateMachine) -> None:
     """Planted bug: the state machine stores a placement table in which half of the slots have no owner."""
-    placement: Any = machine._handlers[SetPlacement].__self__  # type: ignore[attr-defined]
+    placement: Any = handlers_of(machine)[SetPlacement].__self__  # type: ignore[attr-defined]
 
     def accept(context: CommandContext, command: SetPlacement) -> Result:
         result: Result = placement.set(context, command)
@@ -106,7 +107,7 @@ def accept_ownerless_slots(machine: StateMachine) -> None:
             placement._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (table.number, data))
         return result
 
-    machine._handlers[SetPlacement] = accept
+    handlers_of(machine)[SetPlacement] = accept
 
 
 def evict_without_replica_minimum(service: Service) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import override
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Expire, SourceFile
 from raftfs.server.state.lifecycle.selection import Selection
@@ -15,8 +16,8 @@ from raftfs.server.state.tables import namespace
 
 
 def ignore_rules_version(machine: StateMachine) -> None:
-    right = machine._handlers[Expire]
-    machine._handlers[Expire] = lambda context, one: right(
+    right = handlers_of(machine)[Expire]
+    handlers_of(machine)[Expire] = lambda context, one: right(
         context, replace(one, version=lifecycle_version(machine._db, one.path))
     )
 
@@ -46,7 +47,7 @@ def ignore_age(machine: StateMachine) -> None:
 
 
 def _before_each_check(machine: StateMachine, tamper: Callable[[SourceFile, Selection], SourceFile]) -> None:
-    expirer = machine._handlers[Expire].__self__  # type: ignore[attr-defined]
+    expirer = handlers_of(machine)[Expire].__self__  # type: ignore[attr-defined]
     right = expirer._find_due_files
 
     def find_due_files(command: Expire, selection: Selection) -> object:

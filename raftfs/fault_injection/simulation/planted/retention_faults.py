@@ -9,40 +9,47 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import OverridingProxy, override
+from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, SetReadHolds, TruncateContent
 from raftfs.server.state.context import CommandContext
+from raftfs.server.state.history.pruning import HistoryPruner
 from raftfs.server.state.lifecycle.selection import Selection
 
 
 def forget_locked_versions(machine: StateMachine) -> None:
-    override(machine._object_lock.versions, require_deletable=lambda *_, **__: None)
+    override(machine._parts.object_lock.versions, require_deletable=lambda *_, **__: None)
 
 
 def let_any_token_bypass(machine: StateMachine) -> None:
-    override(machine._object_lock.versions, _is_administrator=lambda *_: True)
+    override(machine._parts.object_lock.versions, _is_administrator=lambda *_: True)
 
 
 def omit_content_reference(machine: StateMachine) -> None:
-    contents = OverridingProxy(machine._tree.contents, add_reference=lambda _content: None)
-    override(machine._object_lock.versions, _tree=OverridingProxy(machine._tree, contents=contents))
+    contents = OverridingProxy(machine._parts.tree.contents, add_reference=lambda _content: None)
+    override(machine._parts.object_lock.versions, _tree=OverridingProxy(machine._parts.tree, contents=contents))
 
 
 def truncate_locked_contents(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
         return machine._db.execute("SELECT 0") if "locked_version" in query else machine._db.execute(query, *parameters)
 
-    erasure = machine._handlers[TruncateContent].__self__  # type: ignore[attr-defined]
+    erasure = handlers_of(machine)[TruncateContent].__self__  # type: ignore[attr-defined]
     override(erasure, _db=OverridingProxy(machine._db, execute=execute))
 
 
 def count_clock_steps(machine: StateMachine) -> None:
-    right = machine._advance_clock
-    override(machine, _advance_clock=lambda envelope: right(replace(envelope, clock_step=None)))
+    right = machine._applier._advance_clock
+    override(machine._applier, _advance_clock=lambda envelope: right(replace(envelope, clock_step=None)))
+
+
+def _pruner_of(machine: StateMachine) -> HistoryPruner:
+    pruner: HistoryPruner = handlers_of(machine)[Prune].args[-1]  # type: ignore[attr-defined]
+    return pruner
 
 
 def delete_locked_snapshots(machine: StateMachine) -> None:
-    override(machine._pruning._snapshots, _require_unlocked=lambda _snapshot: None)
+    override(_pruner_of(machine)._snapshots, _require_unlocked=lambda _snapshot: None)
 
 
 def expire_versions_in_snapshots(machine: StateMachine) -> None:
@@ -50,7 +57,7 @@ def expire_versions_in_snapshots(machine: StateMachine) -> None:
         override(selection._protections, _snapshots=[])
         return right(histories, selection)
 
-    expirer = machine._handlers[Expire].__self__  # type: ignore[attr-defined]
+    expirer = handlers_of(machine)[Expire].__self__  # type: ignore[attr-defined]
     right = expirer._delete_versions
     override(expirer, _delete_versions=delete_versions)
 
@@ -59,42 +66,44 @@ def prune_versions_in_snapshots(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
         return machine._db.execute(query.replace("FROM snapshot WHERE", "FROM snapshot WHERE 0 AND"), *parameters)
 
-    override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
+    override(_pruner_of(machine), _db=OverridingProxy(machine._db, execute=execute))
 
 
 def never_release_locks(machine: StateMachine) -> None:
     def prune(context: CommandContext, command: Prune) -> Result:
-        override(machine._pruning, _meta=OverridingProxy(machine._meta, steady_ms=0))
+        override(_pruner_of(machine), _meta=OverridingProxy(machine._meta, steady_ms=0))
         return right(context, command)
 
-    right = machine._pruning.prune
-    override(machine._pruning, prune=prune)
+    right = _pruner_of(machine).prune
+    override(_pruner_of(machine), prune=prune)
 
 
 def prune_ahead_of_keeping_jobs(machine: StateMachine) -> None:
     def execute(query: str, *parameters: Any) -> Any:
         return machine._db.execute(query.replace("min(first) FROM keeping_job", "NULL"), *parameters)
 
-    override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
-    override(machine._tracker.jobs, run_oldest=lambda *_: 0)
+    override(_pruner_of(machine), _db=OverridingProxy(machine._db, execute=execute))
+    override(machine._parts.tracker.jobs, run_oldest=lambda *_: 0)
 
 
 def omit_reference_of_kept_version(machine: StateMachine) -> None:
-    contents = OverridingProxy(machine._tree.contents, add_reference=lambda _content: None)
-    override(machine._tracker.keeper, _tree=OverridingProxy(machine._tree, contents=contents))
+    contents = OverridingProxy(machine._parts.tree.contents, add_reference=lambda _content: None)
+    override(machine._parts.tracker.keeper, _tree=OverridingProxy(machine._parts.tree, contents=contents))
 
 
 def expire_locked_imports(machine: StateMachine) -> None:
-    override(machine._tracker.keeper, _is_needed_by_lock=lambda _row: False)
+    override(machine._parts.tracker.keeper, _is_needed_by_lock=lambda _row: False)
 
 
 def repeat_version_ids(machine: StateMachine) -> None:
-    right = machine._tree.version_ids.generate
-    override(machine._tree.version_ids, generate=lambda context, revision: right(context, revision // 4)[:16] * 2)
+    right = machine._parts.tree.version_ids.generate
+    override(machine._parts.tree.version_ids, generate=lambda context, revision: right(context, revision // 4)[:16] * 2)
 
 
 def let_metadata_reconfigure_buckets(machine: StateMachine) -> None:
-    machine._handlers[SetMetadata] = partial(machine._object_lock.set_metadata, machine._tree.set_metadata)
+    handlers_of(machine)[SetMetadata] = partial(
+        machine._parts.object_lock.set_metadata, machine._parts.tree.set_metadata
+    )
 
 
 def omit_reference_of_read_hold(machine: StateMachine) -> None:
@@ -106,13 +115,13 @@ def leak_content_of_read_hold(machine: StateMachine) -> None:
 
 
 def _replace_contents_of_holds(machine: StateMachine, **replacements: object) -> None:
-    recorder = machine._handlers[SetReadHolds].__self__  # type: ignore[attr-defined]
-    override(recorder, _contents=OverridingProxy(machine._tree.contents, **replacements))
+    recorder = handlers_of(machine)[SetReadHolds].__self__  # type: ignore[attr-defined]
+    override(recorder, _contents=OverridingProxy(machine._parts.tree.contents, **replacements))
 
 
 def ignore_added_read_holds(machine: StateMachine) -> None:
-    right = machine._handlers[SetReadHolds]
-    machine._handlers[SetReadHolds] = lambda context, command: right(context, replace(command, added=[]))
+    right = handlers_of(machine)[SetReadHolds]
+    handlers_of(machine)[SetReadHolds] = lambda context, command: right(context, replace(command, added=[]))
 
 
 RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {

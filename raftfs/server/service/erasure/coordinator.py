@@ -54,7 +54,7 @@ class ErasureCoordinator:
         self._next_batch_s = float("-inf")
         self._unfinished_batch: list[QueuedVersion] = []  # the last batch, if it was sealed while remnants remained
         self._idle_index: int | None = None  # an applied index at which no version was ready for erasure
-        # ``StateMachine.chunk_cuts`` before a scan that found no partially used chunk. Until it grows, there is none.
+        # ``SpaceReclaimer.chunk_cuts`` before a scan that found no partly used chunk. Until it grows, there is none.
         self._clean_chunk_cuts: int | None = None
 
     async def run_round(self) -> None:
@@ -140,7 +140,7 @@ class ErasureCoordinator:
 
     async def _replace_partial_chunks(self) -> None:
         """Finding these chunks takes a scan of all contents, so skip it if there can be none."""
-        cuts = await self._consensus.run_between_entries(lambda machine: machine.chunk_cuts)
+        cuts = await self._consensus.run_between_entries(lambda machine: machine.space.chunk_cuts)
         if cuts == self._clean_chunk_cuts:
             return
         is_clean = True

@@ -8,7 +8,6 @@ import math
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from operator import attrgetter
 from typing import NamedTuple
 
 from raftfs import limits
@@ -88,7 +87,7 @@ class ExpendableHistoryPruner:
         applied_index = consensus.applied_index
         if applied_index == self._observed_index:
             return
-        counters = await consensus.run_between_entries(attrgetter("chunk_turnover"))
+        counters = await consensus.run_between_entries(lambda machine: machine.space.chunk_turnover)
         counters = counters._replace(added_bytes=counters.added_bytes + self._capacity.accepted_inline_bytes)
         self._trends.record_turnover(self._context.clock.monotonic(), counters, self._timing)
         self._observed_index = applied_index

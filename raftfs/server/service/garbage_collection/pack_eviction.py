@@ -93,7 +93,7 @@ class PackEvictor:
         await self._workers.run(self._space.measure)
 
     def _delete_packs(self, machine: StateMachine) -> None:
-        machine.try_empty_wal()  # so that the next start does not mistake the missing bytes for a power failure
+        machine.wal.try_empty()  # so that the next start does not mistake the missing bytes for a power failure
         for path in self._pack_files():
             delete_pack(path)
         with machine.node_local_transaction() as (_, packs):

@@ -35,7 +35,7 @@ class _SavedQueue(msgspec.Struct, frozen=True):
 def queue_released_chunks(store: ChunkStore, machine: StateMachine) -> None:
     """Move the state machine's released chunks to the garbage queue. Call this only between log entries: a chunk whose
     release is not committed yet would be found referenced, and be forgotten."""
-    released = machine.take_released_chunks()
+    released = machine.space.take_released_chunks()
     store.garbage.add(QueueContents(released.digests, sorted(released.slots)))
 
 

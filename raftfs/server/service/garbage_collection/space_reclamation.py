@@ -12,7 +12,7 @@ from raftfs.server.state.storage.repacking import DiskPressure
 
 
 class SpaceReclaimer:
-    """Runs the steps of ``StateMachine.reclaim``, pausing between them so that log entries are applied."""
+    """Runs the steps of ``SpaceReclaimer.reclaim``, pausing between them so that log entries are applied."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._consensus, self._space, self._clock = context.consensus, context.space, context.clock
@@ -45,4 +45,4 @@ class SpaceReclaimer:
 
     def _reclaim_step(self, machine: StateMachine) -> ReclaimProgress:
         space = self._space
-        return space.retry_with_reserve(lambda: machine.reclaim_disk_space(space.free_bytes, self._disk_pressure))
+        return space.retry_with_reserve(lambda: machine.space.reclaim(space.free_bytes, self._disk_pressure))

@@ -23,7 +23,6 @@ from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.repair.peer_contents import PeerContentExchange, StateHashes
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse, find_content_uses
 from raftfs.server.state.reads.contents import (
     find_missing_or_truncated_packs,
@@ -152,7 +151,8 @@ class ContentRepair:
     async def run_round(self) -> None:
         """Repair the contents that the state machine or a peer request found corrupt, and verify the rest of their
         packs. Periodically retry the repairs that failed."""
-        for corruption in await self._consensus.run_between_entries(StateMachine.take_corrupt_contents):
+        in_packs = await self._consensus.run_between_entries(lambda machine: machine.integrity.take_corrupt_contents())
+        for corruption in in_packs:
             self.record_corruption(corruption)
         for batch in _split_into_batches([content for content, one in self._unrepaired.items() if not one.is_tried]):
             await self._repair_batch(await self._untrack_unless_corrupt(batch))

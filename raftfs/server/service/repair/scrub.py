@@ -39,7 +39,7 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.repair.scrub_pace import ScrubPace, ScrubStep
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import Throttle
-from raftfs.server.state import PAGE_BYTES, StateMachine, copy_size_upper_bound
+from raftfs.server.state import PAGE_BYTES, copy_size_upper_bound
 from raftfs.server.state.commands import UploadAbort
 
 _log = logging.getLogger(__name__)
@@ -372,7 +372,9 @@ class Scrub:
 
     async def _try_correct_flipped_bits(self, error: CorruptData) -> bool:
         try:
-            return await self._consensus.run_between_entries(partial(StateMachine.try_correct_bit_flips, found=error))
+            return await self._consensus.run_between_entries(
+                lambda machine: machine.integrity.try_correct_bit_flips(error)
+            )
         except OSError as failure:
             _log.error("cannot correct the state database: %s", failure)
             return False

@@ -6,10 +6,10 @@ deletes a range of rows and reinserts them, and is rolled back if that frees not
 
 from __future__ import annotations
 
-import sqlite3
 from typing import Any, Final
 
 from raftfs import limits
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.repacking import ReclaimStepBudget
 
 _PER_FILE_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
@@ -19,20 +19,17 @@ _PER_FILE_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dire
 class Defragmenter:
     """Makes one pass over the tables after startup, and another whenever many rows have been pruned."""
 
-    def __init__(self, db: sqlite3.Connection) -> None:
+    def __init__(self, db: StateConnection) -> None:
         self._db = db
         self._table_index, self._last_key = 0, tuple[Any, ...]()  # the position of the current pass
-        self._scanned_rows = self._pruned_rows = 0  # both counted since the last pass started
-
-    def record_pruned_rows(self, rows: int) -> None:
-        self._pruned_rows += rows
+        self._scanned_rows = 0  # since the last pass started
 
     def step(self, budget: ReclaimStepBudget) -> bool:
         """Defragment one batch of rows. Return False if there is nothing to do. Raises raw SQLite errors."""
         if self._table_index == len(_PER_FILE_TABLES):
-            if self._pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
+            if self._db.pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
                 return False
-            self._table_index = self._scanned_rows = self._pruned_rows = 0
+            self._table_index = self._scanned_rows = self._db.pruned_rows = 0
         table, key = _PER_FILE_TABLES[self._table_index]
         columns, marks = ", ".join(key), ", ".join("?" * len(key))
         later = f"({columns}) > ({marks})" if self._last_key else "1"

@@ -235,6 +235,7 @@ class StateConnection(sqlite3.Connection):
     released_chunks: ReleasedChunks
     added_chunk_bytes = 0  # see ``ChunkTurnover``
     released_chunk_bytes = 0
+    pruned_rows = 0  # since ``Defragmenter`` began its last pass
     chunk_cuts = 0
     """Invariant: grows whenever this connection may have made a content use only the start of a chunk."""
     verifier: PageVerifier

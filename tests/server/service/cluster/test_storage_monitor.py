@@ -125,7 +125,7 @@ async def test_deleted_slot_directories_are_recreated(three: FakeCluster) -> Non
 
 async def test_small_files_are_stored_although_packs_cannot_be_written(three: FakeCluster) -> None:
     packs = three.machines["n1"].packs.directory
-    three.machines["n1"].checkpoint()
+    three.machines["n1"].wal.checkpoint()
     with replaced_by_file(packs):
         await three.put("/first", LARGE[:20_000])
         await run_rounds(three, limits.STORAGE_FAILED_ROUNDS)

@@ -55,7 +55,7 @@ class History:
     def _start(self) -> None:
         clock = self._single.clock.monotonic
         self.machine = self._single.machines["n1"]
-        self.machine.take_released_chunks()  # they were only in memory
+        self.machine.space.take_released_chunks()  # they were only in memory
         self._pinned.clear()
         self.store = ChunkStore(self._data_dir / "chunks", clock=clock)
         self.store.garbage = GarbageQueue(clock, range(FOLDERS), QUEUE_CAPACITY)

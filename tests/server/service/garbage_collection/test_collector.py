@@ -235,7 +235,7 @@ async def test_without_verified_reads_a_corrupt_page_deletes_no_chunk(tmp_path: 
     database = tmp_path / "n1" / "state.db"
     async with fake_cluster(tmp_path, 1, verify_reads=False) as single:
         await single.put("/file", data)
-        single.machines["n1"].checkpoint()
+        single.machines["n1"].wal.checkpoint()
         with single.machines["n1"].node_local_transaction() as (db, _):
             db.execute("PRAGMA shrink_memory")  # so that the writer reads its pages from the file again
         for found in re.finditer(re.escape(digest), database.read_bytes()):

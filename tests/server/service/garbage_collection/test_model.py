@@ -76,7 +76,7 @@ def forget_stored_chunks(node: History) -> None:
 
 def forget_released_chunks(node: History) -> None:
     async def forget() -> None:
-        for digest in node.machine.take_released_chunks().digests:
+        for digest in node.machine.space.take_released_chunks().digests:
             node.store.garbage.stop_waiting(digest)
 
     override(node.collector, _queue_released_chunks=forget)
@@ -93,7 +93,8 @@ def skip_comparison_after_crash(node: History) -> None:
 
 
 def save_queue_without_last_releases(node: History) -> None:
-    override(node, machine=OverridingProxy(node.machine, take_released_chunks=ReleasedChunks))
+    space = OverridingProxy(node.machine.space, take_released_chunks=ReleasedChunks)
+    override(node, machine=OverridingProxy(node.machine, space=space))
 
 
 def trust_queue_of_another_state(node: History) -> None:

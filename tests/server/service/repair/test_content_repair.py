@@ -192,7 +192,7 @@ async def test_pack_that_disappears_on_a_running_member_is_restored(three: FakeC
     if how == "folder deleted":
         pack.parent.rmdir()
     await three.put("/after", after := os.urandom(3000))
-    three.machines["n2"].checkpoint()
+    three.machines["n2"].wal.checkpoint()
     assert await three.read("n2", "/4") == FILES["/4"]
     await three.services["n2"].repair.run_round()
     assert count_corrupt_on_disk(three, "n2") == 0

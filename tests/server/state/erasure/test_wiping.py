@@ -68,7 +68,7 @@ def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_dele
         live = write_and_forget(driver, [40, 200, 3000])
         assert files_with_secret(tmp_path) >= {"state.db-wal", "1.pack"}
         if secure_delete == "OFF":
-            assert driver.machine.try_empty_wal()
+            assert driver.machine.wal.try_empty()
             assert "state.db" in files_with_secret(tmp_path)
         assert all(wipe_deleted_data(driver.machine))
         assert files_with_secret(tmp_path) == set()
@@ -83,7 +83,7 @@ def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver
     for number, _ in enumerate(wipe_deleted_data(driver.machine)):
         live[f"/new-{number}"] = random.randbytes(700)
         driver.put(f"/new-{number}", live[f"/new-{number}"])
-        driver.machine.reclaim_disk_space(40_000, DiskPressure.FULL)
+        driver.machine.space.reclaim(40_000, DiskPressure.FULL)
     assert files_with_secret(driver.path.parent) == set()
     driver.close()
     assert_intact(driver.path, live)
@@ -138,7 +138,7 @@ def test_database_stays_valid_whichever_wiped_sectors_survive_a_power_loss(tmp_p
 
 def test_corrupt_page_is_reported_and_not_wiped(driver: Driver) -> None:
     write_and_forget(driver, [40], count=20)
-    assert driver.machine.try_empty_wal()
+    assert driver.machine.wal.try_empty()
     with driver.path.open("r+b") as file:
         file.seek(2 * PAGE_BYTES + 5)  # where the cells of the first table begin
         file.write(b"\x0f\xff")

@@ -394,7 +394,7 @@ def test_pruning_returns_space_to_the_disk(driver: Driver) -> None:
     for number in range(count):
         driver.put(f"/d/{number}", bytes(size), parents=True)
     driver.do(Remove("/d", recursive=True))
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     assert disk_bytes(driver.path) > count * size
     prune_all(driver, 31 * DAY_MS)
     driver.reclaim()

@@ -171,7 +171,7 @@ def test_two_clients_never_both_write_under_a_lease(tmp_path: Path, seeds: range
 
 
 def accept_every_claim(machine: StateMachine) -> None:
-    machine._leases.check = lambda claim: Lease(claim.name, claim.token, "", 0, 2**53)  # type: ignore[method-assign]
+    machine._parts.leases.check = lambda claim: Lease(claim.name, claim.token, "", 0, 2**53)  # type: ignore[method-assign]
 
 
 def reuse_fencing_tokens(machine: StateMachine) -> None:
@@ -180,13 +180,13 @@ def reuse_fencing_tokens(machine: StateMachine) -> None:
 
 def trust_the_command_clock(machine: StateMachine) -> None:
     """Let the state's time go backwards with a new leader's clock."""
-    original = machine._check_token_and_find_replay
+    original = machine._applier._check_token_and_find_replay
 
     def admit(envelope: Envelope) -> Result | None:
         machine._meta.clock_ms = 0
         return original(envelope)
 
-    machine._check_token_and_find_replay = admit  # type: ignore[method-assign]
+    machine._applier._check_token_and_find_replay = admit  # type: ignore[method-assign]
 
 
 @pytest.mark.parametrize("plant", [accept_every_claim, reuse_fencing_tokens, trust_the_command_clock])

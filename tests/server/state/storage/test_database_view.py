@@ -30,7 +30,7 @@ def driver(tmp_path: Path) -> Iterator[Driver]:
 
 
 def catch_up(view: DatabaseView, driver: Driver) -> None:
-    position = driver.machine.wal_position(view.salts, view.frame_count)
+    position = driver.machine.wal.position(view.salts, view.frame_count)
     assert position is not None
     assert view.owns(position)
     view.advance(position)
@@ -58,7 +58,7 @@ def test_view_shows_a_commit_only_after_advancing_to_it(driver: Driver) -> None:
             assert read(reader, path) is None
             assert view.is_intact()
             if number % 7 == 0:
-                assert driver.machine.try_empty_wal()
+                assert driver.machine.wal.try_empty()
             catch_up(view, driver)
             assert read(reader, path) == b"%d" % number * 1000
             assert read(reader, "/order") == ORDER
@@ -69,7 +69,7 @@ def test_open_transaction_of_a_view_does_not_block_a_checkpoint(driver: Driver) 
     with viewing(driver) as (view, reader), reader.transaction():
         assert read(reader, "/order") == ORDER
         put(driver, "/order", b"cancelled")
-        assert driver.machine.try_empty_wal()
+        assert driver.machine.wal.try_empty()
         assert sidecar_path(driver.path, "-wal").stat().st_size == 0
         assert not view.is_intact()
 
@@ -81,12 +81,12 @@ def test_partial_checkpoint_of_a_later_commit_ends_the_view(driver: Driver) -> N
             driver.reader.revision()
             put(driver, "/other", b"keeps the WAL from being reused")
             assert view.is_intact()
-            assert not driver.machine.try_empty_wal()
+            assert not driver.machine.wal.try_empty()
             assert not view.is_intact()
 
 
 def test_view_after_a_restart_lasts_until_the_next_commit(driver: Driver) -> None:
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     os.utime(driver.path, (0, 0))  # the clock of files is too coarse for this test
     driver.reopen()
     with viewing(driver) as (view, reader):
@@ -101,7 +101,7 @@ def test_view_after_a_restart_lasts_until_the_next_commit(driver: Driver) -> Non
 @pytest.mark.parametrize("suffix", ["", "-wal"])
 def test_corrupt_page_fails_the_query(driver: Driver, suffix: str) -> None:
     if not suffix:
-        assert driver.machine.try_empty_wal()
+        assert driver.machine.wal.try_empty()
     flip_bit_of_marker(sidecar_path(driver.path, suffix), ORDER)
     with viewing(driver) as (view, reader):
         with pytest.raises(CorruptData):
@@ -111,7 +111,7 @@ def test_corrupt_page_fails_the_query(driver: Driver, suffix: str) -> None:
 
 def test_copy_of_the_files_is_recognized(driver: Driver, tmp_path_factory: pytest.TempPathFactory) -> None:
     copy = shutil.copytree(driver.path.parent, tmp_path_factory.mktemp("copy") / "data")
-    position = driver.machine.wal_position(None, 0)
+    position = driver.machine.wal.position(None, 0)
     assert position is not None
     with closing(DatabaseView(copy / "state.db")) as view:
         assert not view.owns(position)

@@ -102,9 +102,9 @@ def test_node_with_packs_has_the_same_state_as_a_node_without(tmp_path: Path, se
             assert rows.apply_entry(*entry) == packed.apply_entry(*entry)
             assert rows.machine.state_hash == packed.machine.state_hash
             for _ in range(rng.randint(0, 3)):
-                packed.machine.reclaim_disk_space(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
+                packed.machine.space.reclaim(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
             if rng.random() < 0.05:
-                packed.machine.checkpoint()
+                packed.machine.wal.checkpoint()
             if rng.random() < 0.05:
                 packed.reopen()
             if index % 20 == 0:
@@ -119,7 +119,7 @@ def test_losing_unsynced_pack_bytes_reverts_to_the_last_checkpoint(tmp_path: Pat
     live.mkdir()
     with Driver(live / "state.db", open_machine) as driver:
         driver.put("/old", b"o" * 3_000)
-        driver.machine.checkpoint()
+        driver.machine.wal.checkpoint()
         before = list(dump_rows(driver.path))
         synced = pack_files(driver.path)[0].stat().st_size
         driver.put("/new", b"n" * 3_000)
@@ -144,12 +144,12 @@ def test_contents_stay_in_rows_while_a_reader_blocks_emptying_the_wal(driver: Dr
     with driver.reader.transaction():
         driver.reader.applied_position()
         driver.put("/b", b"b" * 3_000)
-        driver.machine.checkpoint()
+        driver.machine.wal.checkpoint()
         size = pack_files(driver.path)[0].stat().st_size
         driver.put("/c", b"c" * 3_000)
         assert pack_files(driver.path)[0].stat().st_size == size
         assert len(pack_locations(driver.path)) == 2
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     driver.reclaim()
     assert len(pack_locations(driver.path)) == 3, "it moves there later"
     assert driver.read("/c") == b"c" * 3_000
@@ -256,7 +256,7 @@ def test_full_disk_rolls_back_the_entry(driver: Driver) -> None:
         driver.put(f"/{number}", bytes(1_500))
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     (path,) = pack_files(driver.path)
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     resource.setrlimit(resource.RLIMIT_FSIZE, (path.stat().st_size + 100, hard))
     try:
         with pytest.raises(StorageFull, match=r"1\.pack"):

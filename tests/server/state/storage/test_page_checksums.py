@@ -109,7 +109,7 @@ class StoppedState:
     @staticmethod
     def _checkpoint(machine: StateMachine, reader: Reader, index: int, kind: str) -> None:
         if index == 20:
-            machine.checkpoint()
+            machine.wal.checkpoint()
         elif index == 30 and kind == "copied":
             # The whole WAL is copied, but a reader prevents emptying it, so new frames follow the copied ones.
             with reader.transaction():
@@ -158,7 +158,7 @@ def open_and_classify(
         assert hash_rows(directory / "state.db") == state.history[found], f"wrong rows at index {found}"
         for index in range(found + 1, ENTRIES + 1):
             machine.apply(index, 1, [random_envelope(index)])
-        machine.checkpoint()
+        machine.wal.checkpoint()
         assert hash_rows(directory / "state.db") == state.history[ENTRIES]
     except CorruptData as error:
         if "state.db-packs" not in error.detail:
@@ -228,7 +228,7 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
     """This includes the time after a checkpoint that a reader cut short, when pages are newer than their checksums."""
 
     def verify() -> int:
-        return next(first for first in range(1, 10**6, 7) if machine.verify_pages(first, 7) < 7)
+        return next(first for first in range(1, 10**6, 7) if machine.integrity.verify_pages(first, 7) < 7)
 
     path = tmp_path / "state.db"
     with closing(open_machine(path)) as machine, closing(Reader(path)) as reader:
@@ -237,12 +237,12 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
                 with reader.transaction():
                     reader.applied_position()
                     machine.apply(index, 1, [random_envelope(index)])
-                    machine.checkpoint()
+                    machine.wal.checkpoint()
                     verify()
             else:
                 machine.apply(index, 1, [random_envelope(index)])
             if index % 10 == 0:
-                machine.checkpoint()
+                machine.wal.checkpoint()
             assert verify() > 1 or index < 10
         page = path.stat().st_size // page_checksums.PAGE_BYTES // 2
         flip_bit(path, page * page_checksums.PAGE_BYTES + 100)
@@ -259,13 +259,13 @@ def test_checksums_lost_in_a_crash_are_rewritten(tmp_path: Path, shorter: bool) 
     live.mkdir()
     machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizeLimits(content_bytes_min=100_000))
     machine.apply(1, 1, [random_envelope(1)])
-    machine.checkpoint()
+    machine.wal.checkpoint()
     before = (live / "state.db-sums").read_bytes()
     with closing(Reader(live / "state.db")) as reader:
         machine.apply(2, 1, [encode(Envelope(CommitFile("/large", 30_000, data=bytes(30_000)), 2))])
         with reader.transaction():
             reader.applied_position()  # an open read transaction prevents emptying the WAL
-            machine.checkpoint()
+            machine.wal.checkpoint()
             shutil.copytree(live, dead)
     machine.close()
     after = (dead / "state.db-sums").read_bytes()
@@ -278,7 +278,7 @@ def test_checksums_lost_in_a_crash_are_rewritten(tmp_path: Path, shorter: bool) 
     for index in (3, 4):
         machine = open_machine(dead / "state.db")
         machine.apply(index, 1, [random_envelope(index)])
-        machine.checkpoint()
+        machine.wal.checkpoint()
         machine.close()
 
 
@@ -292,20 +292,20 @@ def test_crash_after_a_checkpoint_shrank_the_database_is_not_corruption(tmp_path
         for statement in ("INSERT INTO content VALUES (999, zeroblob(100000))", "DELETE FROM content WHERE id = 999"):
             with machine.node_local_transaction() as (db, _):
                 db.execute(statement)
-            assert machine.try_empty_wal()
+            assert machine.wal.try_empty()
         old_checksums = (live / "state.db-sums").read_bytes()
         old_size = (live / "state.db").stat().st_size
-        machine.reclaim_disk_space(2**40, DiskPressure.LOW)
+        machine.space.reclaim(2**40, DiskPressure.LOW)
         with closing(Reader(live / "state.db")) as reader, reader.transaction():
             reader.applied_position()  # an open read transaction prevents emptying the WAL
-            assert not machine.try_empty_wal()
+            assert not machine.wal.try_empty()
             shutil.copytree(live, dead)
     assert (dead / "state.db").stat().st_size < old_size
     (dead / "state.db-sums").write_bytes(old_checksums)
     for index in (2, 3):
         with closing(StateMachine(dead / "state.db")) as machine:
             assert machine.applied_index == index - 1
-            assert machine.verify_pages(1, 10_000) > 0
+            assert machine.integrity.verify_pages(1, 10_000) > 0
             machine.apply(index, 1, [random_envelope(index)])
 
 
@@ -328,10 +328,10 @@ def test_start_leaves_most_pages_of_a_large_database_to_their_readers(large: Pat
     with pytest.raises(CorruptData, match=f"page {page},"):
         StateMachine(large, verify_reads=False)
     with closing(StateMachine(large)) as machine:
-        assert not machine.corruption.done()
+        assert not machine.integrity.corruption.done()
         with pytest.raises(CorruptData, match=f"page {page},"), machine.node_local_transaction() as (db, _):
             db.execute("SELECT data FROM content").fetchall()
-        assert machine.corruption.done()
+        assert machine.integrity.corruption.done()
 
 
 def test_start_verifies_the_whole_schema_of_a_large_database(large: Path) -> None:
@@ -355,7 +355,7 @@ def test_database_larger_than_1_gib_opens(tmp_path: Path) -> None:
         for content in range(1, 18):
             with machine.node_local_transaction() as (db, _):
                 db.execute("INSERT INTO content VALUES (?, zeroblob(?))", (content, 2**26))
-            assert machine.try_empty_wal()
+            assert machine.wal.try_empty()
     with closing(StateMachine(path)) as machine:
-        assert machine.verify_pages(page_checksums.LOCK_PAGE - 1, 3) == 3
+        assert machine.integrity.verify_pages(page_checksums.LOCK_PAGE - 1, 3) == 3
     path.unlink()

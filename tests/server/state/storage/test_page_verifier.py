@@ -78,7 +78,7 @@ def test_corrupt_file_is_not_served_and_is_corrected(driver: Driver, path: str, 
     offset = flip_bit_of_marker(driver.path, data[-20:])
     with pytest.raises(Unavailable, match=f"state.db: page {offset // PAGE_BYTES + 1}, at offset"):
         read(driver, path)
-    assert driver.machine.try_correct_bit_flips(driver.machine.corruption.result(0))
+    assert driver.machine.integrity.try_correct_bit_flips(driver.machine.integrity.corruption.result(0))
     assert read(driver, path) == data
 
 
@@ -87,7 +87,7 @@ def test_flipped_bit_in_the_file_header_is_corrected(driver: Driver) -> None:
         flip_bit_in_place(driver.path, offset)
         with pytest.raises(StateCorrupt):
             read(driver, "/order")
-        assert driver.machine.try_correct_bit_flips(driver.machine.corruption.result(0))
+        assert driver.machine.integrity.try_correct_bit_flips(driver.machine.integrity.corruption.result(0))
         driver.reopen()
         assert read(driver, "/order") == ORDER
 
@@ -98,9 +98,9 @@ def test_entry_that_reads_a_corrupt_page_is_not_applied(driver: Driver) -> None:
     with pytest.raises(StateCorrupt):
         put(driver, "/order", b"new")
     assert driver.machine.applied_index == applied
-    driver.machine.checkpoint()
+    driver.machine.wal.checkpoint()
     with pytest.raises(CorruptPage):
-        driver.machine.verify_pages(1, 10_000)
+        driver.machine.integrity.verify_pages(1, 10_000)
 
 
 def test_corrupt_page_is_not_copied_into_a_state_snapshot(driver: Driver, tmp_path: Path) -> None:
@@ -122,12 +122,12 @@ def test_corrupt_frame_is_neither_served_nor_checkpointed(driver: Driver) -> Non
     with pytest.raises(StateCorrupt, match=r"state\.db-wal: page"):
         read(driver, "/new")
     with pytest.raises(CorruptPage, match=r"state\.db-wal: page"):
-        driver.machine.verify_pages(1, 1)
+        driver.machine.integrity.verify_pages(1, 1)
     before = driver.path.read_bytes()
     with pytest.raises(StateCorrupt):
-        driver.machine.checkpoint()
+        driver.machine.wal.checkpoint()
     assert driver.path.read_bytes() == before
-    assert driver.machine.try_correct_bit_flips(driver.machine.corruption.result(0))
+    assert driver.machine.integrity.try_correct_bit_flips(driver.machine.integrity.corruption.result(0))
     driver.reopen()
     assert read(driver, "/new") == b"only in the WAL"
 
@@ -138,7 +138,7 @@ def test_frame_that_cannot_be_corrected_is_dropped_at_the_next_start(driver: Dri
     flip_bit_in_place(wal, flip_bit_of_marker(wal, b"only in the WAL") + 1)
     with pytest.raises(StateCorrupt):
         read(driver, "/new")
-    assert not driver.machine.try_correct_bit_flips(driver.machine.corruption.result(0))
+    assert not driver.machine.integrity.try_correct_bit_flips(driver.machine.integrity.corruption.result(0))
     driver.reopen()
     assert driver.machine.applied_index == applied
 
@@ -148,9 +148,9 @@ def test_pages_of_an_unfinished_checkpoint_are_accepted(driver: Driver) -> None:
     with driver.reader.transaction():
         driver.reader.revision()
         driver.do(CommitFile("/empty", 0, data=b""))
-        assert not driver.machine.try_empty_wal()
+        assert not driver.machine.wal.try_empty()
         assert read(driver, "/long") == LONG[::-1]
-    assert not driver.machine.corruption.done()
+    assert not driver.machine.integrity.corruption.done()
 
 
 def test_without_verified_reads_a_corrupt_page_still_gets_no_new_checksum(tmp_path: Path) -> None:
@@ -160,8 +160,8 @@ def test_without_verified_reads_a_corrupt_page_still_gets_no_new_checksum(tmp_pa
         flip_bit_of_marker(driver.path, ORDER)
         put(driver, "/neighbor", b"in the same page")
         with pytest.raises(CorruptData, match=r"state\.db: page"):
-            driver.machine.checkpoint()
-        assert not driver.machine.try_correct_bit_flips(driver.machine.corruption.result(0))
+            driver.machine.wal.checkpoint()
+        assert not driver.machine.integrity.try_correct_bit_flips(driver.machine.integrity.corruption.result(0))
 
 
 def test_default_vfs_is_found_without_exported_functions() -> None:

@@ -61,16 +61,14 @@ def free_bytes(disk: Path) -> int:
 def leave_free(driver: Driver, size: int) -> None:
     """Fill the disk except for ``size`` bytes, as another program might."""
     disk = driver.path.parent
-    driver.machine.try_empty_wal()
+    driver.machine.wal.try_empty()
     (disk / "kept").write_bytes(bytes(size))
     fill_disk(disk)
     (disk / "kept").unlink()
 
 
 def reclaim(driver: Driver) -> None:
-    while (
-        driver.machine.reclaim_disk_space(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimProgress.ALL
-    ):
+    while driver.machine.space.reclaim(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimProgress.ALL:
         pass
 
 
@@ -102,7 +100,7 @@ def test_step_that_runs_out_of_space_changes_nothing_and_blocks_nothing(disk: Pa
         leave_free(driver, 256 * KIB)
         with pytest.raises(StorageFull):
             driver.reclaim(DiskPressure.FULL)  # as under a disk quota, which the reported free space ignores
-        assert driver.machine.try_empty_wal()
+        assert driver.machine.wal.try_empty()
         assert free_bytes(disk) > 200 * KIB, "the failed step has returned what it took"
         driver.do(Remove("/1"))
         assert driver.read("/199") == file_data(199, 20_000)
@@ -118,8 +116,8 @@ def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> Non
         remove_files(driver, [*range(3), *range(10, 17), *range(20, 30)])
         prune(driver)
         deleted = list[str]()
-        while driver.machine.reclaim_disk_space(2**30, DiskPressure.FULL) is ReclaimProgress.PART:
-            driver.machine.try_empty_wal()
+        while driver.machine.space.reclaim(2**30, DiskPressure.FULL) is ReclaimProgress.PART:
+            driver.machine.wal.try_empty()
             if (gone := sorted(before.keys() - pack_sizes(driver).keys() - set(deleted))) == ["3.pack"]:
                 assert pack_sizes(driver) == {name: size for name, size in before.items() if name != "3.pack"}
             deleted += gone
@@ -134,9 +132,9 @@ def test_power_failure_after_any_step_loses_nothing(tmp_path: Path) -> None:
         create_files(driver, 40, 5_000)
         remove_files(driver, [*range(0, 40, 2)])
         prune(driver)
-        driver.machine.checkpoint()
+        driver.machine.wal.checkpoint()
         steps = 0
-        while driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL) is ReclaimProgress.PART:
+        while driver.machine.space.reclaim(256 * KIB, DiskPressure.FULL) is ReclaimProgress.PART:
             steps += 1
             for lost in (["*-shm"], ["*-shm", "*-wal"]):
                 dead = shutil.copytree(live, tmp_path / f"{steps}.{len(lost)}", ignore=shutil.ignore_patterns(*lost))
@@ -150,10 +148,10 @@ def test_pack_is_not_truncated_while_a_reader_may_need_it(tmp_path: Path) -> Non
         create_files(driver, 40, 5_000)
         remove_files(driver, [*range(0, 40, 2)])
         prune(driver)
-        driver.machine.try_empty_wal()
+        driver.machine.wal.try_empty()
         with driver.reader.transaction():
             driver.reader.applied_position()
-            while (result := driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL)) is ReclaimProgress.PART:
+            while (result := driver.machine.space.reclaim(256 * KIB, DiskPressure.FULL)) is ReclaimProgress.PART:
                 pass
             assert result is ReclaimProgress.BLOCKED
             assert sum(pack_sizes(driver).values()) < 50 * 5_000, "nothing more is copied meanwhile"
@@ -193,7 +191,7 @@ def test_pruning_appended_bytes_needs_less_free_space_than_their_size(disk: Path
             driver.do(Append(f"/{number}", 30_000, data=file_data(number, 30_000)))
         remove_files(driver, [*range(100)])
         leave_free(driver, MIB)
-        driver.machine.reclaim_disk_space(free_bytes(disk), DiskPressure.FULL)
+        driver.machine.space.reclaim(free_bytes(disk), DiskPressure.FULL)
         prune(driver)
         reclaim(driver)
         assert free_bytes(disk) > 3.5 * MIB

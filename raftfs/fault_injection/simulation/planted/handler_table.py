@@ -1,0 +1,10 @@
+"""Access to the handlers of a state machine, to replace them with faulty ones."""
+
+from __future__ import annotations
+
+from raftfs.server.state import StateMachine
+from raftfs.server.state.guards import Handler
+
+
+def handlers_of(machine: StateMachine) -> dict[type, Handler]:
+    return machine._applier.executor._handlers

@@ -1,0 +1,95 @@
+"""Checkpoints the database's write-ahead log (WAL), and bounds its size."""
+
+from __future__ import annotations
+
+import os
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+from raftfs import limits
+from raftfs.common.disk import fsync
+from raftfs.errors import CorruptData, StorageFull
+from raftfs.server.state.storage.pack_writer import PackWriter
+from raftfs.server.state.storage.packs import StateConnection
+from raftfs.server.state.storage.page_checksums import sidecar_path
+from raftfs.server.state.storage.schema import checkpoint_wal
+from raftfs.server.state.storage.wal_checksums import WalPosition
+
+
+class WriteAheadLog:
+    def __init__(self, path: Path, db: StateConnection, packs: PackWriter) -> None:
+        self._path = path
+        self._db = db
+        self._packs = packs
+        self._bytes_max = limits.STATE_WAL_BYTES
+        self.checkpoint_lock = threading.Lock()  # also held while the database file is verified or wiped
+        self.last_entry_bytes = 0
+        self.needs_emptying = False  # whether ``empty_if_too_large`` should be called
+        self.is_shrink_pending = False  # the database file will shrink when the WAL is emptied
+
+    def limit_size(self, bytes_max: int) -> None:
+        """Set the size that the free disk space allows."""
+        self._bytes_max = bytes_max
+
+    @property
+    def is_disk_nearly_full(self) -> bool:
+        return self._bytes_max < limits.STATE_WAL_CALM_BYTES
+
+    def is_empty(self) -> bool:
+        return sidecar_path(self._path, "-wal").stat().st_size == 0
+
+    def is_too_large(self) -> bool:
+        """Return True if the WAL should be emptied, which delays the next entry in proportion to the WAL's size. The
+        threshold is low for small entries (latency), and high while many writers fill the entries (throughput)."""
+        is_calm = self.last_entry_bytes <= limits.STATE_ENTRY_CALM_BYTES
+        bytes_max = limits.STATE_WAL_CALM_BYTES if is_calm else limits.STATE_WAL_BYTES
+        return self._db.verifier.wal.file_bytes() + self._packs.unsynced_bytes >= min(bytes_max, self._bytes_max)
+
+    def checksum_new_frames(self) -> None:
+        """Call this right after each commit, while its frames are still in the kernel's cache."""
+        try:
+            self._db.verifier.wal.update()
+        except CorruptData as error:
+            raise self._db.verifier.report_and_wrap(error) from error
+
+    def checkpoint(self) -> None:
+        """Make all applied entries durable: copy the WAL into the database and fsync both, because readers or a full
+        disk may prevent copying part of the WAL. Raises StorageFull, CorruptData."""
+        self._packs.sync()
+        with suppress(StorageFull), self.checkpoint_lock:
+            checkpoint_wal(self._db, self._path, wait=True)
+        # Open only the WAL: closing a descriptor of the database would drop SQLite's locks on it.
+        wal_path = os.fspath(sidecar_path(self._path, "-wal"))
+        fd = os.open(wal_path, os.O_RDONLY)
+        try:
+            fsync.sync_data(fd, wal_path)
+        finally:
+            os.close(fd)
+        fsync.sync_directory(self._path.parent)
+
+    def empty_if_too_large(self) -> None:
+        """Empty the WAL if it is too large. Call this when an entry has set ``needs_emptying``, after dispatching
+        the entry's results. Raises CorruptData."""
+        if self.is_too_large():
+            self.try_empty()
+        self.needs_emptying = False
+
+    def try_empty(self) -> bool:
+        """Copy the WAL into the database, and free its disk space and that of dropped and truncated packs. Return False
+        if the disk has no space for the copy, or a reader still needs the WAL."""
+        with suppress(StorageFull):  # the next call tries again
+            return self.empty()
+        return False
+
+    def empty(self) -> bool:
+        """Like ``try_empty``, but raises StorageFull."""
+        with self.checkpoint_lock:
+            checkpoint_wal(self._db, self._path, wait=False)
+        self.is_shrink_pending = self.is_shrink_pending and not self._packs.is_wal_droppable
+        return self._packs.is_wal_droppable
+
+    def position(self, known_salts: bytes | None, known_frames: int) -> WalPosition | None:
+        """Describe the last commit for a ``DatabaseView``; None if the database is corrupt. Thread-safe."""
+        verifier = self._db.verifier
+        return None if verifier.corruption.done() else verifier.wal.position(known_salts, known_frames)

@@ -1,0 +1,27 @@
+"""The steps of ``wipe_deleted_data``, which remember between its runs what they have already wiped."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftfs.server.state.erasure.pack_wiping import PackWiper
+from raftfs.server.state.erasure.page_wiping import PageWiper
+from raftfs.server.state.storage.pack_writer import PackWriter
+from raftfs.server.state.storage.packs import StateConnection
+from raftfs.server.state.upkeep.wal import WriteAheadLog
+
+
+class Wiper:
+    def __init__(self, path: Path, db: StateConnection, packs: PackWriter, wal: WriteAheadLog) -> None:
+        self._db = db
+        self._wal = wal
+        self._pages = PageWiper(path, db.verifier.fd)
+        self.packs = PackWiper(db, packs)
+
+    def wipe_unused_page_space(self, last: int | None) -> int:
+        """Run one step of ``PageWiper``. Call this immediately after ``WriteAheadLog.try_empty`` has returned True."""
+        try:
+            with self._wal.checkpoint_lock, self._db.verifier.rewrite_lock:
+                return self._pages.step(last)
+        finally:
+            self._db.execute("PRAGMA shrink_memory")  # or a cached page would bring the wiped bytes back
