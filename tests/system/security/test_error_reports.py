@@ -46,7 +46,7 @@ UNREDACTED = {
     "server.service.proposals": "data",
     "server.state.applying.entries": "command commands entry hash_input",
     "server.state.applying.envelopes": "command commands",
-    "server.state.commands": "data fields",
+    "server.state.commands.encoding": "data fields",
     "server.state.machine": "commands entry",
     # The URL of a share link, until it is routed, and in aiohttp's responses.
     "common.http.admission.controller": "target",
