@@ -244,6 +244,8 @@ READ_ONLY = {
     "reads/contents",
     "reads/exports",
     "reads/paging",
+    "reads/resident",
+    "storage/page_sources",
 }
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "space_usage", "wiping"}
 """Modules of ``raftfs/server/state`` that are not involved in applying commands."""

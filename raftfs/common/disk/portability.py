@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Final, cast
+from typing import Any, Final, cast
 
 _RWF_NOWAIT: Final = 8
 _seek_lock: Final = threading.Lock()
@@ -79,6 +79,43 @@ def read_from_page_cache(file: int, size: int, start: int) -> bytes:
     raise BlockingIOError(errno.EAGAIN, "non-blocking reads are not supported here")
 
 
+def may_be_in_page_cache(file: int, size: int, start: int) -> bool:
+    """Return False if a part of the range is known not to be cached. Unlike a read, this never involves the disk."""
+    if sys.platform != "linux":
+        return True
+    import ctypes  # imported late, to keep the start of clients fast
+    import mmap
+
+    # Python's ``mmap`` would duplicate the descriptor, and closing that drops the process's locks on the file.
+    libc = _load_libc()
+    first = start - start % mmap.PAGESIZE
+    length = ctypes.c_size_t(start + size - first)
+    map_file = getattr(libc, "mmap64", libc.mmap)
+    map_file.restype = ctypes.c_ssize_t
+    address = map_file(None, length, mmap.PROT_READ, mmap.MAP_SHARED, file, ctypes.c_int64(first))
+    if address == -1:
+        return True
+    flags = (ctypes.c_ubyte * -(-length.value // mmap.PAGESIZE))()
+    status = libc.mincore(ctypes.c_void_p(address), length, flags)
+    libc.munmap(ctypes.c_void_p(address), length)
+    return status != 0 or all(flag & 1 for flag in flags)
+
+
+@cache
+def _load_libc() -> Any:
+    import ctypes
+
+    return ctypes.CDLL(None, use_errno=True)
+
+
+def open_without_atime(path: Path, flags: int) -> int:
+    """Like ``os.open``. Updating the access time can make even a cached read wait for the file system's journal."""
+    try:
+        return os.open(path, flags | getattr(os, "O_NOATIME", 0))
+    except PermissionError:  # only the file's owner may use the flag
+        return os.open(path, flags)
+
+
 def read_nowait_with_libc(file: int, buffer: memoryview, start: int) -> int:
     """Like ``os.preadv`` with ``RWF_NOWAIT``. A Python that was built for an old C library, such as conda-forge's,
     lacks that flag even if the machine's library has it."""
@@ -100,7 +137,7 @@ def read_nowait_with_libc(file: int, buffer: memoryview, start: int) -> int:
 def _find_preadv2() -> Callable[..., int] | None:
     import ctypes
 
-    libc = ctypes.CDLL(None, use_errno=True)
+    libc = _load_libc()
     for name in ("preadv64v2", "preadv2"):  # musl has only the second, whose offset always has 64 bits there
         if (function := getattr(libc, name, None)) is not None:
             function.restype = ctypes.c_ssize_t

@@ -24,6 +24,7 @@ from typing import Final, NamedTuple, TypeVar
 import google_crc32c
 
 from raftfs.common.disk import fsync, portability
+from raftfs.common.disk.cached_reads import ByteRange, CachedReads
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.active_format import active_format
@@ -122,6 +123,8 @@ class PackReader:
         self._pread = pread
         self.directory = sidecar_path(database, "-packs")
         self._files: dict[int, tuple[int, Path]] = {}  # pack number → (descriptor, path)
+        self.cached_reads: CachedReads | None = None
+        """Set if the thread is the event loop."""
         self._tolerated_errors: list[CorruptContent] | None = None
         self.substitutes: Mapping[int, bytes] = {}
         """The correct bytes by content id, used when the bytes in the pack are corrupt."""
@@ -160,16 +163,24 @@ class PackReader:
 
     def _read_at(self, content: int, location: PackLocation) -> bytes:
         size = _CHECKSUM.size + location.length
+        if self.cached_reads is not None and location.number not in self._files:
+            self.cached_reads.require_inode_cached(self.path(location.number), size, location.offset)
         try:
             file, path = self._open_pack(location.number)
         except FileNotFoundError as error:
             raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
         with fsync.guard_read(path, location.offset):
-            record = self._pread(file, size, location.offset)
+            record = self._read_bytes(file, path, size, location.offset)
         data = record[_CHECKSUM.size :]
         if len(record) < size or _CHECKSUM.unpack_from(record)[0] != _checksum(content, data):
             raise CorruptData(f"{path} is corrupt at offset {location.offset}")
         return data
+
+    def _read_bytes(self, file: int, path: Path, size: int, start: int) -> bytes:
+        reads = self.cached_reads
+        if reads is None:
+            return self._pread(file, size, start)
+        return reads.try_read(file, size, start) or reads.read_uncached(file, ByteRange(path, size, start))
 
     def missing_content_error(self, content: int, stored: int) -> CorruptContent:
         detail = f"content {content} is missing from {self.directory}, because it was copied from corrupt data"
@@ -210,7 +221,7 @@ class PackReader:
             if len(self._files) >= _FILES_OPEN_MAX:
                 os.close(self._files.pop(next(iter(self._files)))[0])
             path = self.path(number)
-            found = self._files[number] = os.open(path, os.O_RDONLY), path
+            found = self._files[number] = portability.open_without_atime(path, os.O_RDONLY), path
         return found
 
     def sync(self) -> None:

@@ -12,6 +12,7 @@ from array import array
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 from weakref import WeakValueDictionary
@@ -19,10 +20,11 @@ from weakref import WeakValueDictionary
 import google_crc32c
 
 from raftfs import limits
+from raftfs.common.disk import portability
 from raftfs.errors import CorruptData, Unavailable
 from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
 from raftfs.server.state.storage.read_hooks import FileHook, OpenedFiles, PageCheck
-from raftfs.server.state.storage.wal_checksums import WalChecksums
+from raftfs.server.state.storage.wal_checksums import PageSource, WalChecksums
 
 
 class StateCorrupt(Unavailable, CorruptData):
@@ -61,7 +63,7 @@ class PageVerifier:
         self.wal = WalChecksums(database, len(self._checksums), self.report)
         self._possibly_torn = set(self.wal.newest_checksums())  # a crash may have interrupted their checkpoint
         self._possibly_torn.update(range(self.wal.database_pages + 1, len(self._checksums) + 1))  # or cut these off
-        self.fd = os.open(database, os.O_RDWR)
+        self.fd = portability.open_without_atime(database, os.O_RDWR)
         """A descriptor of the database. Closing any descriptor before the writer would drop SQLite's locks."""
         status = database.stat()
         self._key = status.st_dev, status.st_ino
@@ -92,6 +94,21 @@ class PageVerifier:
         database = PageCheck(self._read_if_intact, self._recheck_for_writer if is_writer else self._recheck)
         wal = PageCheck(self.wal.read_if_intact, self.wal.recheck)
         return FileHook(files.database, database, is_database=True), FileHook(files.wal, wal, is_database=False)
+
+    def set_page_source(self, hooks: Iterable[object], source: PageSource) -> None:
+        """Make the connection that has these results of ``hook_reads`` get its pages from ``source``."""
+        for hook, read in zip(hooks, (self._read_from, self.wal.read_from), strict=True):
+            assert isinstance(hook, FileHook)
+            hook.check = hook.check._replace(read_if_intact=partial(read, source))
+
+    def _read_from(self, source: PageSource, offset: int) -> bytes | None:
+        page = offset // PAGE_BYTES + 1
+        try:
+            checksum = self._checksums[page - 1]
+            data = source(self.fd, offset, page, checksum)
+        except (IndexError, OSError):
+            return None
+        return data if google_crc32c.value(data) ^ page == checksum else None
 
     def _read_if_intact(self, offset: int) -> bytes | None:
         index = offset // PAGE_BYTES

@@ -12,7 +12,7 @@ import struct
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 import google_crc32c
 import msgspec
@@ -33,8 +33,12 @@ from raftfs.server.state.storage.page_checksums import (
     page_checksum,
     sidecar_path,
 )
+from raftfs.server.state.storage.resident_pages import ResidentPages
 
 _FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}s")
+
+PageSource: TypeAlias = Callable[[int, int, int, int], bytes]
+"""Returns a page, given its file descriptor, offset, number and checksum. The caller verifies it."""
 
 
 class WalPosition(msgspec.Struct, frozen=True, array_like=True):
@@ -59,6 +63,7 @@ class WalChecksums:
     def __init__(self, database: Path, database_pages: int, report: Callable[[CorruptData], None]) -> None:
         self._path = sidecar_path(database, "-wal")
         self._report = report
+        self.resident = ResidentPages()
         self._lock = threading.RLock()
         self._salts = b""
         self._frames: list[tuple[int, int]] = []  # (page, checksum), in the order of the file
@@ -72,7 +77,7 @@ class WalChecksums:
         # Not closed before ``close``, because closing a descriptor drops SQLite's locks on that file.
         self._index_fd = os.open(sidecar_path(database, "-shm"), os.O_RDONLY)
         self._index = mmap.mmap(self._index_fd, INDEX_HEADER.size, access=mmap.ACCESS_READ)
-        self._fd = os.open(self._path, os.O_RDWR)
+        self._fd = portability.open_without_atime(self._path, os.O_RDWR)
         self.update()
 
     def close(self) -> None:
@@ -101,6 +106,8 @@ class WalChecksums:
                 if len(block) < size:
                     raise CorruptData(f"{self._path} is truncated after offset {frame_page_offset(first)}")
                 for page, database_pages, data in _FRAME.iter_unpack(block):
+                    if page in self.resident.scanned:
+                        self.resident.committed[page] = data
                     frames.append((page, google_crc32c.value(data) ^ page))
                     if database_pages:  # the last frame of a commit
                         self.database_pages = database_pages
@@ -148,6 +155,23 @@ class WalChecksums:
         except (IndexError, OSError):
             return None
         return data if google_crc32c.value(data) ^ page == checksum else None
+
+    def read_from(self, source: PageSource, offset: int) -> bytes | None:
+        """Like ``read_if_intact``, with the bytes that ``source`` returns."""
+        try:
+            page, checksum = self._frames[offset // FRAME_BYTES]
+            data = source(self._fd, offset, page, checksum)
+        except (IndexError, OSError):
+            return None
+        return data if google_crc32c.value(data) ^ page == checksum else None
+
+    def can_read_without_waiting(self) -> bool:
+        """Return True if the file system can tell what is cached. The index is, because it is mapped and in use."""
+        try:
+            portability.read_from_page_cache(self._index_fd, 1, 0)
+        except BlockingIOError:
+            return False
+        return True
 
     def recheck(self, read: Callable[[], bytes], offset: int) -> bool:
         position = offset // FRAME_BYTES

@@ -1,0 +1,47 @@
+"""Two special ways for a connection to get its pages: without waiting for the disk, and keeping a copy of each."""
+
+from __future__ import annotations
+
+import os
+
+from raftfs import limits
+from raftfs.common.disk.cached_reads import ByteRange, CachedReads, NotCached
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES
+from raftfs.server.state.storage.resident_pages import ResidentPages
+
+
+class MemoryPageSource:
+    """For the event loop: the page cache, then the resident pages, and only then the disk."""
+
+    def __init__(self, reads: CachedReads, resident: ResidentPages) -> None:
+        self._reads = reads
+        self._resident = resident
+        self._missing: ByteRange | None = None
+
+    def read(self, fd: int, offset: int, page: int, checksum: int) -> bytes:
+        data = self._reads.try_read(fd, PAGE_BYTES, offset) or self._resident.find(page, checksum)
+        if data is not None:
+            return data
+        try:
+            return self._reads.read_uncached(fd, ByteRange(fd, PAGE_BYTES, offset))
+        except NotCached as miss:
+            self._missing = miss.missing  # SQLite reports only an I/O error
+            raise
+
+    def raise_if_missed(self) -> None:
+        """Raise NotCached if that is why a query has just failed."""
+        missing = self._missing
+        self._missing = None
+        if missing is not None:
+            raise NotCached(self._reads, missing)
+
+
+class RecordingPageSource:
+    def __init__(self) -> None:
+        self.pages: dict[int, bytes] = {}
+
+    def read(self, fd: int, offset: int, page: int, checksum: int) -> bytes:
+        data = os.pread(fd, PAGE_BYTES, offset)
+        if len(self.pages) < limits.RESIDENT_BYTES_MAX // PAGE_BYTES:
+            self.pages[page] = data
+        return data
