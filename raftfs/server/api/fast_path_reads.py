@@ -2,18 +2,20 @@
 
 Requests that arrive at about the same time share one read barrier. Their chunks are then read together (see
 ``chunk_read_queue``). A missing or corrupt chunk is left to the slow path, which
-continues with the version that was opened here.
+continues with the version that was opened here. A lookup that needs the disk leaves its batch, and waits alone.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http.conditions import parse_range
 from raftfs.common.http.dispatcher import error_response
 from raftfs.common.http.fast_path import FastPathCall, return_or_raise
@@ -80,7 +82,7 @@ class FastPathReads:
             options = ReadOptions(consistency, timeout_s=timeout_s)
             age_ms = await self._service.read_gate.authorize_and_wait(None, options)
             async for some in _in_slices(reads):
-                self._chunk_reads.add(self._look_up(some, consistency, age_ms))
+                self._look_up_cached(deque(some), consistency, age_ms)
         except Exception:  # the slow path will hit the same error
             for call, _ in queued:
                 call.fall_back_to_slow_path()  # does nothing if the call already has its response
@@ -89,46 +91,80 @@ class FastPathReads:
         """Have the senders retry over HTTP if a response will not fit into its frame. Return the other reads."""
         if not any(may_exceed_frame(call.request) for call, _ in reads):
             return list(reads)
-        reader, remaining = self._service.reader, []
-        with reader.transaction():
-            for call, caller in reads:
-                if exceeds_frame(call.request, call.request.path, reader):
-                    call.fall_back_to_slow_path(partial(return_or_raise, Response(status=0)))
-                else:
-                    remaining.append((call, caller))
-        return remaining
-
-    def _look_up(self, reads: Sequence[_QueuedRead], consistency: Consistency, age_ms: int | None) -> list[ChunkRead]:
-        """Respond from the current state, and return the reads that need chunks. The read gate has admitted them."""
-        infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
-        files, chunk_reads = self._service.files, []
         reader = self._service.reader
-        with reader.transaction():
-            for call, caller in reads:
-                query = call.request.target.partition("?")[2]
-                revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
-                key = caller.token, revision
-                try:
-                    if (info := infos.get(key)) is None:
-                        info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
-                    if not info.stale:
-                        call.request.grants_digest = caller.grants_digest()
-                    is_lookup = revision is None and LOOKUP in call.request.headers
-                    if call.request.is_head and is_lookup:
-                        self._respond_to_mount_lookup(call, info)
-                    elif call.request.is_head:
-                        self._respond_to_head(call, info, revision)
-                    else:
-                        opened = files.open_unchecked(call.request.path, info, revision, caller)
-                        ancestors = reader.run_query(ancestors_revision, call.request.path) if is_lookup else None
-                        if read := _start_get(call, opened, ancestors):
+        pending = deque(reads)
+        remaining = []
+        # After a miss, the lookup decides: it has the sender retry too, only one barrier later.
+        with suppress(NotCached), reader.transaction():
+            while pending:
+                call, _ = pending[0]
+                if if_cached(exceeds_frame, call.request, call.request.path, reader):
+                    call.fall_back_to_slow_path(partial(return_or_raise, Response(status=0)))
+                    pending.popleft()
+                else:
+                    remaining.append(pending.popleft())
+        return [*remaining, *pending]
+
+    def _look_up_cached(self, pending: deque[_QueuedRead], consistency: Consistency, age_ms: int | None) -> None:
+        while pending:
+            try:
+                if_cached(self._look_up, pending, consistency, age_ms)
+            except NotCached:
+                lookup = self._look_up_uncached(pending.popleft(), consistency, age_ms)
+                self._service.context.background.spawn(lookup, "uncached read")
+
+    async def _look_up_uncached(self, read: _QueuedRead, consistency: Consistency, age_ms: int | None) -> None:
+        call, _ = read
+        try:
+            async with asyncio.timeout(call.request.timeout_s / 2):
+                await when_cached(self._look_up, deque([read]), consistency, age_ms)
+        except Exception:  # the slow path will hit the same error, or enforce the deadline
+            call.fall_back_to_slow_path()
+
+    def _look_up(self, pending: deque[_QueuedRead], consistency: Consistency, age_ms: int | None) -> None:
+        """Serve reads that the read gate has admitted from the current state. One that raises NotCached stays first."""
+        infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
+        chunk_reads = []
+        try:
+            with self._service.reader.transaction():
+                while pending:
+                    call, caller = pending[0]
+                    query = call.request.target.partition("?")[2]
+                    revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
+                    key = caller.token, revision
+                    try:
+                        if key not in infos:
+                            infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
+                        if read := self._respond(call, caller, infos[key], revision):
                             chunk_reads.append(read)
-                except (NotFound, NotADirectory, IsADirectory) as error:
-                    miss = files.describe_miss(call.request.path) if revision is None else None
-                    _send_miss(call, with_miss(error, miss))
-                except Exception as error:
-                    call.fall_back_to_slow_path(partial(return_or_raise, error))
-        return chunk_reads
+                    except Exception as error:
+                        call.fall_back_to_slow_path(partial(return_or_raise, error))
+                    pending.popleft()
+        finally:
+            self._chunk_reads.add(chunk_reads)
+
+    def _respond(
+        self, call: FastPathCall, caller: Caller, info: ReadInfo, revision: StoreRevision | None
+    ) -> ChunkRead | None:
+        """Respond to a request, or return the chunks that it needs."""
+        request = call.request
+        files = self._service.files
+        if not info.stale:
+            request.grants_digest = caller.grants_digest()
+        is_lookup = revision is None and LOOKUP in request.headers
+        try:
+            if not request.is_head:
+                opened = files.open_unchecked(request.path, info, revision, caller)
+                ancestors = self._service.reader.run_query(ancestors_revision, request.path) if is_lookup else None
+                return _start_get(call, opened, ancestors)
+            if is_lookup:
+                self._respond_to_mount_lookup(call, info)
+            else:
+                self._respond_to_head(call, info, revision)
+        except (NotFound, NotADirectory, IsADirectory) as error:
+            miss = files.describe_miss(request.path) if revision is None else None
+            _send_miss(call, with_miss(error, miss))
+        return None
 
     def _read_info(self, caller: Caller, options: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""

@@ -19,6 +19,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths, permissions
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.revisions import StoreRevision
@@ -337,7 +338,7 @@ class AccessControl:
         now_ms = self._consensus.clocks.time_ms()
         if read.lists_root and self._reader.run_query(read_public_shares, read.path, now_ms):
             return await self._list_thread.call(lambda reader: public_shares.find_public_access(reader, read, now_ms))
-        return public_shares.find_public_access(self._reader, read, now_ms)
+        return await when_cached(public_shares.find_public_access, self._reader, read, now_ms)
 
     async def acting_as_anonymous(
         self, read: public_shares.PublicRead, timeout_s: float
@@ -379,7 +380,7 @@ class AccessControl:
         # The barrier first, so that every acknowledged revocation is in the state that is checked.
         await self._consensus.barrier(timeout_s=timeout_s)
         await self.require_root_still_public()
-        self.require_valid_credentials(self._reader)
+        await when_cached(self.require_valid_credentials, self._reader)
         current_caller().confirm()
 
     async def require_root_still_public(self) -> None:
@@ -392,7 +393,7 @@ class AccessControl:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
         Unavailable, with ``what`` in the message, if the read barrier fails."""
         # A hit needs no barrier here, because reads and commands check the credentials again.
-        if (found := find()) is not None:
+        if (found := await when_cached(find)) is not None:
             return found
         try:
             await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
@@ -403,7 +404,7 @@ class AccessControl:
                 outcome="not_applied",
                 retry_after_s=1.0,
             ) from None
-        return find()
+        return await when_cached(find)
 
     def _find_valid_token(self, digest: bytes | None, name: str | None) -> Token | None:
         found = self._reader.run_query(find_token, name=name) if digest is None else self._cached_token(digest)
@@ -487,6 +488,9 @@ class AccessControl:
             return
         if not caller.is_trusted:
             await require_quotas_stay(command, caller, self._reader, self._list_thread)
+        await when_cached(self._require_history_stays, command, caller)
+
+    def _require_history_stays(self, command: Command, caller: Caller) -> None:
         with self._reader.transaction():
             require_history_stays(command, caller, self._reader, self._consensus.clocks.time_ms())
 

@@ -9,6 +9,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of, decode_versioning, is_bucket_path
+from raftfs.common.disk.cached_reads import CachedReads
 from raftfs.common.protocol.bucket_stamp import make_stamp
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Result, Stat
@@ -112,6 +113,9 @@ class BucketCache:
             return result
         stat = self.state_of(result.stat.path).with_version_id(result.stat)
         return result if stat is result.stat else msgspec.structs.replace(result, stat=stat)
+
+    def avoid_disk_waits(self, reads: CachedReads) -> None:
+        self._reader.avoid_disk_waits(reads)
 
     def close(self) -> None:
         self._reader.close()

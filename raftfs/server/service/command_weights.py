@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.command_properties import Weight
@@ -33,6 +34,9 @@ def weight_of(command: c.Command, reader: Reader) -> int:
             return 0
         return HEAVY if any(map(is_heavy_deletion, command.keys)) else min(HEAVY, MODERATE * len(command.keys))
     if type(command) is c.Copy:
-        source = reader.run_query(stat_path, command.source)
+        try:
+            source = if_cached(reader.run_query, stat_path, command.source)
+        except NotCached:
+            return HEAVY
         return HEAVY if source is not None and source.is_directory else 0
     return _POINTS[command.properties.weight]

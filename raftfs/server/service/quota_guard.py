@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.server.service.caller import Caller
 from raftfs.server.service.command_order import operations_of
 from raftfs.server.service.workers import DatabaseReaderThread
@@ -34,10 +35,10 @@ async def require_quotas_stay(
     for path, is_recursive in dict.fromkeys(_vacated_paths(command)):
         if caller.has_role("admin", paths.split(path)[0]):
             continue
-        found = reader.run_query(stat_path, path)
+        found = await when_cached(reader.run_query, stat_path, path)
         if found is None or not found.is_directory:
             continue
-        quota = reader.run_query(load_quota, path)
+        quota = await when_cached(reader.run_query, load_quota, path)
         if quota is not None and (quota.files_max, quota.bytes_max) != (None, None):
             _require_permission(caller, path, path)
         if is_recursive and not caller.has_role("admin", path):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
 from raftfs.errors import AlreadyExists, Forbidden, InvalidRequest, NotFound, UpgradeUnfinished
@@ -79,7 +80,7 @@ class PeopleRoutes(RouteGroup):
     async def revoke_key(self, request: Request, write: WriteOptions) -> Response:
         person, command = _signed_in_person(), TokenRevoke(request.path)
         await self.service.proposer.read_barrier_as_leader(write)
-        if self.service.proposer.find_earlier_result(write, request_fingerprint(command)) is None:
+        if await when_cached(self.service.proposer.find_earlier_result, write, request_fingerprint(command)) is None:
             key = self.service.reader.run_query(find_token, name=request.path)
             if key is None or key.is_session or not person.is_same(key.person):
                 raise NotFound(f"you have no personal key {request.path!r}")

@@ -11,6 +11,7 @@ import msgspec
 from raftfs import errors, limits
 from raftfs.common import buckets, paths
 from raftfs.common.buckets import MalformedSetting, Versioning
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.compatibility.formats import Since
 from raftfs.models import buckets as models
@@ -123,7 +124,7 @@ class BucketRoutes(RouteGroup):
             await self.service.transactions.run(Transaction([], steps), {}, write)
         except errors.AlreadyExists:
             raise errors.AlreadyExists(f"{path} already exists", outcome="not_applied") from None
-        return self._written_response(path, 201)
+        return await when_cached(self._written_response, path, 201)
 
     @json_write_endpoint(
         "PATCH /v1/buckets/{name}",
@@ -155,7 +156,7 @@ class BucketRoutes(RouteGroup):
             key=write.key,
             request_hash=request_fingerprint(command),
         )
-        return self._written_response(path, 200)
+        return await when_cached(self._written_response, path, 200)
 
     @json_write_endpoint(
         "DELETE /v1/buckets/{name}",
@@ -199,6 +200,7 @@ class BucketRoutes(RouteGroup):
     async def _has_versions(self, path: str, request: Request) -> bool:
         """Return True if the bucket has versions that a history policy keeps or that S3 clients see."""
         reader = self.service.reader
+        kept_files, _ = await when_cached(reader.run_query, read_kept_usage, path)
         with reader.transaction():
             stat = reader.run_query(stat_path, path)
             if stat is None or not stat.is_directory:
@@ -206,7 +208,6 @@ class BucketRoutes(RouteGroup):
             has_policy = reader.run_query(find_history_policy, path) or any(
                 not one.ended_ms for one in reader.run_query(list_history_policies_in, path)
             )
-            kept_files, _ = reader.run_query(read_kept_usage, path)
         try:
             versioning = buckets.decode_versioning(stat.metadata)
         except MalformedSetting:

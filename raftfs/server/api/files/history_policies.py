@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.errors import NotADirectory, NotFound, UpgradeUnfinished
 from raftfs.models import buckets as models
@@ -82,6 +83,9 @@ class HistoryPolicyRoutes(RouteGroup):
     async def _replace(self, request: Request, policy: HistoryPolicy | None, write: WriteOptions) -> Response:
         path = paths.normalize(request.path)
         await self.service.proposer.write(SetHistoryPolicy(path, policy), write)
+        return await when_cached(self._status_response, path)
+
+    def _status_response(self, path: str) -> Response:
         with self.service.reader.transaction():
             return json_response(_read_status(path, self.service.reader))
 

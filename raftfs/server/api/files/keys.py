@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from raftfs import errors
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.disk.file_attributes import ownership_of
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.http.request import AuditedItem
@@ -77,7 +78,7 @@ class KeyRoutes(RouteGroup):
         if proposer.caught_up_term is None:  # it may lack the directory's mode
             await proposer.read_barrier_as_leader(write)
         request_hash = request_fingerprint(command)
-        command = self._with_ownership(command)
+        command = await when_cached(self._with_ownership, command)
         result = await proposer.propose(command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
         response = entry_response(result)
         response.headers.update(bucket_headers(self.service.bucket_cache, command.path))

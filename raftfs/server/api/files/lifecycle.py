@@ -8,6 +8,7 @@ from functools import partial
 import msgspec
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
 from raftfs.compatibility.formats import Since
@@ -66,7 +67,7 @@ class LifecycleRoutes(RouteGroup):
     async def put(self, request: Request, write: WriteOptions, body: models.LifecycleRequest) -> Response:
         command = command_from(SetLifecycle, body, path=normalize(request.path), rules=_to_records(body.rules))
         await self.service.proposer.write(command, write)
-        return json_response(_read_lifecycle(command.path, self._now_ms(), self.service.reader))
+        return json_response(await when_cached(_read_lifecycle, command.path, self._now_ms(), self.service.reader))
 
     @json_write_endpoint(
         "PATCH /v1/lifecycle/{path}",
@@ -79,7 +80,7 @@ class LifecycleRoutes(RouteGroup):
     async def pause(self, request: Request, write: WriteOptions, body: models.LifecyclePatch) -> Response:
         command = PauseLifecycle(normalize(request.path), body.paused)
         await self.service.proposer.write(command, write)
-        return json_response(_read_lifecycle(command.path, self._now_ms(), self.service.reader))
+        return json_response(await when_cached(_read_lifecycle, command.path, self._now_ms(), self.service.reader))
 
     @json_write_endpoint(
         "POST /v1/lifecycle/{path}",

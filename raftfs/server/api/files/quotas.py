@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from raftfs import models
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.paths import normalize
 from raftfs.errors import NotADirectory, NotFound
@@ -67,7 +68,7 @@ class QuotaRoutes(RouteGroup):
     async def put(self, request: Request, write: WriteOptions, body: models.QuotaRequest) -> Response:
         command = SetQuota(normalize(request.path), body.files_max, body.bytes_max)
         await self.service.proposer.write(command, write)
-        return _quota_response(command.path, self.service.reader)
+        return await when_cached(_quota_response, command.path, self.service.reader)
 
 
 def _quota_response(path: str, reader: Reader) -> Response:

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 from msgspec.structs import replace
 
 from raftfs import errors, models
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.conditions import if_range_matches, parse_range
 from raftfs.common.http.request import QueryParameters
@@ -148,7 +149,7 @@ class ReadRoutes(RouteGroup):
         read, path = parse_read_options(request), normalize(request.path)
         if (version_id := _parse_version_id(request.query)) is not None:
             return file_response(await self.service.files.open_version(path, version_id, read), request)
-        if has_role("get", path) and exceeds_frame(request, path, self.service.reader):
+        if has_role("get", path) and await when_cached(exceeds_frame, request, path, self.service.reader):
             require_role("get", path)  # records that permissions were checked
             return Response(status=0)
         return file_response(await self.service.files.open(path, read), request)
@@ -189,7 +190,7 @@ class ReadRoutes(RouteGroup):
         if request.query.get("hold"):
             self.service.files.hold_open_entry(stat, info.revision if read.revision is None else read.revision)
         response = head_response(stat, info, request)
-        response.headers.update(author_headers(request, self.service.reader, stat))
+        response.headers.update(await when_cached(author_headers, request, self.service.reader, stat))
         return response
 
     @operation(
@@ -204,9 +205,11 @@ class ReadRoutes(RouteGroup):
         stat, info = await self.service.files.stat(request.path, parse_read_options(request))
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
-        headers = _read_response_headers(stat, info) | author_headers(request, self.service.reader, stat)
+        headers = _read_response_headers(stat, info) | await when_cached(
+            author_headers, request, self.service.reader, stat
+        )
         # A gateway caches this response under its stamp, so the stamp must describe exactly this entry.
-        bucket = describe_directory(self.service.reader, stat)
+        bucket = await when_cached(describe_directory, self.service.reader, stat)
         headers[BUCKET_STAMP] = bucket.stamp
         if bucket.lifecycle_version:
             headers[header_names.LIFECYCLE_VERSION] = str(bucket.lifecycle_version)
@@ -276,7 +279,7 @@ class ReadRoutes(RouteGroup):
         )
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))
-        authors.load(self.service.reader, (one.revision for one in page.entries))
+        await _load_authors(self.service, authors, [one.revision for one in page.entries])
         respond = partial(_listing_response, page, info, authors)
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
             return await to_thread(respond)
@@ -391,9 +394,16 @@ def _parse_version_id(query: QueryParameters) -> str | None:
     return version_id
 
 
+async def _load_authors(service: Service, authors: VisibleAuthors, revisions: Sequence[int]) -> None:
+    with suppress(NotCached):
+        if_cached(authors.load, service.reader, revisions)
+        return
+    await service.list_thread.call(lambda reader: authors.load(reader, revisions))
+
+
 async def respond_with_export(service: Service, page: state.ExportPage, info: ReadInfo) -> Response:
     authors = VisibleAuthors()
-    authors.load(service.reader, (one.stat.revision for one in page.entries))
+    await _load_authors(service, authors, [one.stat.revision for one in page.entries])
     stats = await service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
     page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
     return await to_thread(_export_response, page, info, authors)

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftfs import errors, limits, models
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.proxies import Headers
 from raftfs.common.http.request import is_digits
@@ -253,7 +254,7 @@ class WriteRoutes(RouteGroup):
 
         async def run() -> Response:
             requested = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
-            command = from_older_gateway(requested, self.service.reader)
+            command = await when_cached(from_older_gateway, requested, self.service.reader)
             with not_found_as_412(must_exist):
                 result = await self.service.proposer.write(command, parse_write_options(request))
             return entry_response(_without_unreadable_metadata(result))

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Final
 
 from raftfs import errors, limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.revisions import StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
@@ -63,18 +65,16 @@ class AckAllWaiter:
         if not result.revision or (result.stat is None and not result.operations):
             return
         revision = StoreRevision(result.revision)
-        changes = [
-            one
-            for one in self._reader.run_query(list_events, revision - 1)[0].changes
-            if one.kind in _FILE_CREATING_KINDS
-        ]
+        events = await when_cached(self._reader.run_query, list_events, revision - 1)
+        changes = [one for one in events[0].changes if one.kind in _FILE_CREATING_KINDS]
         if not any(one.is_directory and one.kind != "created" for one in changes):
             written = _written_chunk_digests(self._reader, changes, revision)
-            while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
-                yield step
-                if len(step) == limits.BACKFILL_PAGE_CHUNKS:
-                    await asyncio.sleep(0)
-            return
+            with suppress(NotCached):  # the thread starts again
+                while step := if_cached(lambda: list(islice(written, limits.BACKFILL_PAGE_CHUNKS))):
+                    yield step
+                    if len(step) == limits.BACKFILL_PAGE_CHUNKS:
+                        await asyncio.sleep(0)
+                return
         # A page of a copied or restored tree can skip any number of deleted names.
         written = await self._thread.call(lambda reader: _written_chunk_digests(reader, changes, revision))
         while step := await self._thread.call(lambda _: list(islice(written, limits.BACKFILL_PAGE_CHUNKS))):

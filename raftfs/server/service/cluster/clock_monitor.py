@@ -7,6 +7,7 @@ import logging
 from datetime import timedelta
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
 from raftfs.server.data_directory import made_ms
 from raftfs.server.service.cluster.status import ClusterView
@@ -40,7 +41,7 @@ class ClockMonitor:
         if (
             self._consensus.is_leader
             and self._consensus.clocks.pending_step
-            and self._reader.run_query(is_anything_locked)
+            and await when_cached(self._reader.run_query, is_anything_locked)
         ):
             await self._proposer.propose(Transaction([], []), timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
 

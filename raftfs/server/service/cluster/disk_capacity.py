@@ -22,6 +22,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached
 from raftfs.common.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Overloaded, RaftfsError, StorageFull, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
@@ -154,7 +155,11 @@ class FullDiskPolicy:
         if not (critical := self._full_voters_blocking_quorum()):
             return
         where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
-        if self._reader.run_query(needs_pruning, self._consensus.clocks.time_ms()):
+        try:
+            is_pruning = if_cached(self._reader.run_query, needs_pruning, self._consensus.clocks.time_ms())
+        except NotCached:  # the pruning job loads these pages, so a retry will know
+            is_pruning = True
+        if is_pruning:
             detail = f"{where}; deletions resume when old history has been pruned"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
         if self._reader.run_query(read_cluster_settings)["history_age_s"]:

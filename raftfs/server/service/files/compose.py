@@ -13,6 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     Conflict,
@@ -127,9 +128,8 @@ class FileComposer:
         uploads = self._uploads
         await self._proposer.read_barrier_as_leader(write)
         await uploads.verifier.verify([name], write)
-        with self._reader.transaction():
-            copied = self._resolve_part(source, [], write)
-            earlier = self._reader.run_query(find_upload, name)
+        (copied,) = await self._resolve_parts([source], [], write)
+        earlier = self._reader.run_query(find_upload, name)
         length = copied.stop - copied.start
         if earlier is not None:
             if earlier.offset == length:  # this request may be a late duplicate, so the upload may be in use
@@ -165,14 +165,10 @@ class FileComposer:
         self._proposer.access.authorize(command)
         if not has_role("get", command.path):
             return None
-        with self._reader.transaction():
-            try:
-                version = self._reader.run_query(open_version, command.path)
-            except IsADirectory:
-                return None
-            if version is None or version.stat.revision != command.if_match:
-                return None
-            patched = self._reader.run_query(find_patched, version.content)
+        found = await when_cached(self._find_patch_target, command)
+        if found is None:
+            return None
+        version, patched = found
         patch = _as_patch_command(command, parts, version)
         if patch is None or not self._is_patchable(version, patched):
             return None
@@ -184,8 +180,18 @@ class FileComposer:
         except Conflict:  # for example, a copy of the file has extended their common patch series
             return None
         if patched is None or may_be_due_after(patched, patch.patches):
-            self._compactor.on_patch(command.path)
+            await when_cached(self._compactor.on_patch, command.path)
         return result
+
+    def _find_patch_target(self, command: CommitFile) -> tuple[FileVersion, PatchedContent | None] | None:
+        with self._reader.transaction():
+            try:
+                version = self._reader.run_query(open_version, command.path)
+            except IsADirectory:
+                return None
+            if version is None or version.stat.revision != command.if_match:
+                return None
+            return version, self._reader.run_query(find_patched, version.content)
 
     async def propose(
         self,
@@ -204,7 +210,7 @@ class FileComposer:
         while True:
             await self._proposer.read_barrier_as_leader(write)
             # Check this first, because the sources of an earlier attempt may no longer exist.
-            if (done := self._proposer.find_earlier_result(write, request_hash)) is not None:
+            if (done := await when_cached(self._proposer.find_earlier_result, write, request_hash)) is not None:
                 return done
             staged = (part.upload for _, parts in compositions for part in parts if isinstance(part, StagedUpload))
             await self._uploads.verifier.verify(staged, write)
@@ -221,7 +227,7 @@ class FileComposer:
             else:
                 for one in ready:
                     if isinstance(one, PatchFile):
-                        self._compactor.on_patch(one.file.path)
+                        await when_cached(self._compactor.on_patch, one.file.path)
                 return result
 
     async def _try_small_files_without_barrier(
@@ -294,8 +300,7 @@ class FileComposer:
     ) -> CompleteCommand:
         """Return the command with its content: inline if it is small, as patches of up to ``patch_budget`` bytes, or
         else as an upload. Add new uploads to ``started``, and the uploads that the file consumes to ``staged``."""
-        with self._reader.transaction():
-            ranges = [self._resolve_part(part, staged, write) for part in parts]
+        ranges = await self._resolve_parts(parts, staged, write)
         sources = {
             SourceFile(part.path, one.version.stat.revision): one.version
             for part, one in zip(parts, ranges, strict=True)
@@ -326,10 +331,10 @@ class FileComposer:
 
     async def _try_make_patchable(self, source: FileVersion, timeout_s: float) -> bool:
         """Return True if a version can be patched. If its existing patches prevent that, wait for their compaction."""
-        if self._is_patchable(source, self._reader.run_query(find_patched, source.content)):
+        if self._is_patchable(source, await when_cached(self._reader.run_query, find_patched, source.content)):
             return True
         await self._compactor.compact(source.content, timeout_s)
-        return self._is_patchable(source, self._reader.run_query(find_patched, source.content))
+        return self._is_patchable(source, await when_cached(self._reader.run_query, find_patched, source.content))
 
     def _is_patchable(self, source: FileVersion, patched: PatchedContent | None) -> bool:
         if patched is None:
@@ -343,12 +348,30 @@ class FileComposer:
         for one in ranges:
             lengths[one.version.content] += one.stop - one.start
         for content, length in lengths.items():
-            while (patched := self._reader.run_query(find_patched, content)) is not None and (
+            while (patched := await when_cached(self._reader.run_query, find_patched, content)) is not None and (
                 min(patched.chunks, length // limits.CHUNK_BYTES) > limits.COMPOSE_PATCHED_CHUNKS_MAX
             ):
                 await self._compactor.compact(content, timeout_s)
-                if self._reader.run_query(find_patched, content) == patched:
+                if await when_cached(self._reader.run_query, find_patched, content) == patched:
                     break
+
+    async def _resolve_parts(
+        self, parts: Sequence[ComposePart], staged: list[int], write: WriteOptions
+    ) -> list[SourceRange]:
+        """Look up all parts in the same state, and add the ids of their uploads to ``staged``."""
+
+        def resolve_all() -> list[SourceRange]:
+            uploads: list[int] = []
+            with self._reader.transaction():
+                ranges = [self._resolve_part(part, uploads, write) for part in parts]
+            staged.extend(uploads)
+            return ranges
+
+        with suppress(NotCached):
+            return if_cached(resolve_all)
+        for part in parts:  # one by one, so that a missing page does not repeat the lookups of all parts
+            await when_cached(self._resolve_part, part, [], write)
+        return await when_cached(resolve_all)
 
     def _resolve_part(self, part: ComposePart, staged: list[int], write: WriteOptions) -> SourceRange:
         """Return the byte range of a part, after checking that the caller may read it."""

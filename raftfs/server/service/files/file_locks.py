@@ -16,6 +16,7 @@ import msgspec
 from raftfs import limits
 from raftfs.common import paths
 from raftfs.common.backoff import Backoff
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
@@ -48,10 +49,14 @@ class FileLockService:
         """Acquire or release a lock, on the leader. The file must be at the command's path now or at ``revision``.
         Raises NotFound, DeadlineExceeded, and the errors of any write."""
         self._proposer.require_leader()
-        self._access.authorize(command)
+        await when_cached(self._access.authorize, command)
         if command.kind != "none":
-            self._require_inode_at_path(
-                required_actions.to_lock_file(command.kind), command.path, command.inode, revision
+            await when_cached(
+                self._require_inode_at_path,
+                required_actions.to_lock_file(command.kind),
+                command.path,
+                command.inode,
+                revision,
             )
             await self._recall_delegation(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
@@ -61,8 +66,8 @@ class FileLockService:
     ) -> Result:
         """Delegate the locks of a file to a lease, on the leader. Raises NotFound, and the errors of any write."""
         self._proposer.require_leader()
-        self._access.authorize(command)
-        self._require_inode_at_path("lock", command.path, command.inode, revision)
+        await when_cached(self._access.authorize, command)
+        await when_cached(self._require_inode_at_path, "lock", command.path, command.inode, revision)
         return await self._proposer.write(command, write)
 
     async def list_locks(
@@ -71,13 +76,18 @@ class FileLockService:
         """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
         require_role(required_actions.to_lock_file("read"), path)
         await self._access.require_valid_caller(timeout_s)
-        self._require_inode_at_path(required_actions.to_lock_file("read"), path, inode, revision)
+        await when_cached(self._require_inode_at_path, required_actions.to_lock_file("read"), path, inode, revision)
         while True:
             await self._recall_delegation(path, inode, timeout_s)
-            with self._reader.transaction():
-                now_ms = self._access.lease_time_ms()
-                if self._reader.run_query(read_delegation, path, now_ms, inode) is None:
-                    return self._reader.run_query(read_file_locks, path, now_ms, inode)
+            if (locks := await when_cached(self._read_undelegated_locks, path, inode)) is not None:
+                return locks
+
+    def _read_undelegated_locks(self, path: str, inode: int | None) -> list[FileLock] | None:
+        with self._reader.transaction():
+            now_ms = self._access.lease_time_ms()
+            if self._reader.run_query(read_delegation, path, now_ms, inode) is not None:
+                return None
+            return self._reader.run_query(read_file_locks, path, now_ms, inode)
 
     def _require_inode_at_path(self, role: Need, path: str, inode: int | None, revision: StoreRevision | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
@@ -106,7 +116,11 @@ class FileLockService:
         backoff = Backoff(limits.RECALL_LOOK_S_MIN, limits.RECALL_LOOK_S_MAX, factor=1.2)
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        while (found := self._reader.run_query(read_delegation, path, self._access.lease_time_ms(), inode)) is not None:
+        while (
+            found := await when_cached(
+                self._reader.run_query, read_delegation, path, self._access.lease_time_ms(), inode
+            )
+        ) is not None:
             if loop.time() >= deadline_s:
                 holder = found.holder if has_role("reader", paths.ROOT) else "another client"
                 raise DeadlineExceeded(

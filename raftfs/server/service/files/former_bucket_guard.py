@@ -14,6 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs.common.buckets import MalformedSetting
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import AlreadyExists, NotFound
 from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.service.options import WriteOptions
@@ -65,7 +66,7 @@ async def require_source_in_present_bucket(
     source = command.source
     if not source.version_id:
         return
-    proposer.access.authorize(command)
+    await when_cached(proposer.access.authorize, command)
 
     async def is_former() -> bool:
         return await thread.call(lambda reader: reader.run_query(_is_of_former_bucket, source))
@@ -73,7 +74,10 @@ async def require_source_in_present_bucket(
     if proposer.caught_up_term is not None and not await is_former():
         return
     await proposer.read_barrier_as_leader(write)  # a deposed leader's state may be outdated
-    if await is_former() and proposer.find_earlier_result(write, request_fingerprint(command)) is None:
+    if (
+        await is_former()
+        and await when_cached(proposer.find_earlier_result, write, request_fingerprint(command)) is None
+    ):
         raise NotFound(f"{source.path} has no version {source.version_id!r}", outcome="not_applied")
 
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import LeaseHeld
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
@@ -135,7 +136,7 @@ class LeaseQueues:
         if self._describe_contention(command.name) is not None:
             await self._proposer.read_barrier_as_leader(write)  # applies the releases and attempts of earlier terms
             contention = self._describe_contention(command.name)
-            if contention is not None and not self._was_admitted(command, write):
+            if contention is not None and not await when_cached(self._was_admitted, command, write):
                 raise LeaseHeld(contention, outcome="not_applied")
         if write.key is not None:
             lru_put(self._admitted_keys, write.key, None, _ADMITTED_KEYS_MAX)

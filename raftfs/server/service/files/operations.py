@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Final, TypeVar
 
 import msgspec
 
 from raftfs.common.buckets import NULL_ID, MalformedSetting
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.paths import ROOT, normalize
 from raftfs.common.protocol.misses import Miss, with_miss
 from raftfs.common.revisions import FileRevision, StoreRevision
@@ -139,7 +140,8 @@ class Files:
             raise InvalidRequest(str(error)) from None
         if not isinstance(found, PastVersion):
             raise self._missing_version_error(path, version_id, found)
-        info = msgspec.structs.replace(self.with_object_lock(info, found.stat), version=found)
+        info = await when_cached(self.with_object_lock, info, found.stat)
+        info = msgspec.structs.replace(info, version=found)
         return self.with_bucket_state(found.stat, info)
 
     async def open_version(self, path: str, version_id: str, read: ReadOptions) -> OpenFile:
@@ -147,15 +149,14 @@ class Files:
         stat, info = await self.stat_version(path, version_id, read)
         assert info.version is not None
         revision = StoreRevision(info.version.at)
-        with self._reader.transaction():
-            try:
-                version = self._reader.run_query(open_version, stat.path, revision)
-            except (Pruned, IsADirectory, NotADirectory):
-                version = None
-            if version is None or version.stat.contents_revision != stat.contents_revision:  # deleted since the lookup
-                raise self._missing_version_error(stat.path, version_id, None)
-            if info.version.until is not None:
-                require_role("get-versions", stat.path)
+        try:
+            version = await when_cached(self._reader.run_query, open_version, stat.path, revision)
+        except (Pruned, IsADirectory, NotADirectory):
+            version = None
+        if version is None or version.stat.contents_revision != stat.contents_revision:  # deleted since the lookup
+            raise self._missing_version_error(stat.path, version_id, None)
+        if info.version.until is not None:
+            require_role("get-versions", stat.path)
         # The history has the version's present tags. The ETag must be the one that a resumed download will find.
         stat = msgspec.structs.replace(stat, revision=version.stat.revision)
         return self._open_version(msgspec.structs.replace(version, stat=stat), info, revision, current_caller())
@@ -252,6 +253,17 @@ class Files:
     ) -> tuple[Found, ReadInfo]:
         """Look up a path for which the caller was authorized, if ``only_directory`` then only to see a directory."""
         age_ms = await self._read_gate.authorize_and_wait(None, read)
+        return await when_cached(self._look_up_now, path, read, age_ms, lookup, for_earlier_version, only_directory)
+
+    def _look_up_now(
+        self,
+        path: str,
+        read: ReadOptions,
+        age_ms: int | None,
+        lookup: Callable[[ReadConnection, str, StoreRevision | None], Found | None],
+        for_earlier_version: Need,
+        only_directory: bool,
+    ) -> tuple[Found, ReadInfo]:
         # One transaction, so that no overwrite or revocation falls between the checks and the lookup.
         with self._reader.transaction():
             info = self._read_gate.build_read_info(self._reader, read, age_ms)
@@ -311,6 +323,11 @@ class Files:
                 info = self._read_gate.build_read_info(reader, shown, age_ms)
                 return get(reader), info
 
+        def work_within_budget(reader: Reader) -> tuple[T, ReadInfo]:
+            with reader.transaction():
+                info = self._read_gate.build_read_info(reader, shown, age_ms)
+                return reader.run_query(run_within_budget, loop_steps_max, partial(get, reader)), info
+
         result = None
         # Beside a busy thread, the loop competes for the GIL at every row, so a futile attempt takes milliseconds.
         kind = (path, prefix, limit)
@@ -318,11 +335,12 @@ class Files:
             loop_steps_max = 0
         # Whether the root is still public depends on every bucket, which only the thread checks.
         if loop_steps_max and not (path == ROOT and is_share_visitor()):
-            with suppress(OverBudget), self._reader.transaction():
-                info = self._read_gate.build_read_info(self._reader, shown, age_ms)
-                result = self._reader.run_query(run_within_budget, loop_steps_max, partial(get, self._reader)), info
-            if result is None:
+            try:
+                result = if_cached(work_within_budget, self._reader)
+            except OverBudget:
                 lru_put(self._long_queries, kind, None, _LONG_QUERIES_MAX)
+            except NotCached:
+                pass
         if result is None:
             try:
                 async with asyncio.timeout_at(deadline_s):
@@ -431,7 +449,7 @@ class Files:
         Bytes that remain unreadable get a digest that matches no data, so that only the transfer of their file fails.
         Until then, their errors are added to ``retryable``, because a replica owner may come back.
         """
-        version = self._reader.run_query(open_version, entry.stat.path, revision)
+        version = await when_cached(self._reader.run_query, open_version, entry.stat.path, revision)
         if version is None:
             raise NotFound(f"{entry.stat.path} does not exist")
         opened, recipes = self._open_version(version, info, revision, current_caller()), iter(entry.recipes)

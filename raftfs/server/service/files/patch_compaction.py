@@ -14,6 +14,7 @@ from functools import partial
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import Conflict, DeadlineExceeded, NotFound, Pruned, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.uploading.copy_ranges import RangeCopier, SourceRange
@@ -85,14 +86,14 @@ class PatchCompactor:
                 if (
                     series <= due
                     and self._consensus.is_leader
-                    and (patched := self._reader.run_query(find_patched, newest))
+                    and (patched := await when_cached(self._reader.run_query, find_patched, newest))
                 ):
                     await asyncio.wait([self._start_compaction(patched)])
 
     async def compact(self, content: int, timeout_s: float) -> None:
         """Merge a content's patches into chunks, or wait for a running compaction of them. Raises DeadlineExceeded,
         after which the compaction continues, and the errors of writes; all with the outcome "not_applied"."""
-        if (patched := self._reader.run_query(find_patched, content)) is None:
+        if (patched := await when_cached(self._reader.run_query, find_patched, content)) is None:
             return
         compaction = self._start_compaction(patched)
         if not (await asyncio.wait([compaction], timeout=timeout_s))[0]:

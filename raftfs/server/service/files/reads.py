@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.protocol.multiplexing_protocol import FramedEntry
 from raftfs.errors import InvalidRequest, Pruned, RangeNotSatisfiable, Unavailable
@@ -199,7 +200,9 @@ class OpenFile:
     @asynccontextmanager
     async def _open_pieces(self, start: int, stop: int) -> AsyncIterator[PieceReader]:
         patched = (
-            self._reader.run_query(find_patched, self._version.content) if stop - start > limits.CHUNK_BYTES else None
+            await when_cached(self._reader.run_query, find_patched, self._version.content)
+            if stop - start > limits.CHUNK_BYTES
+            else None
         )
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
         with ExitStack() as protected:
@@ -239,4 +242,4 @@ class OpenFile:
                 await asyncio.sleep(0)
 
     async def _find_piece_ranges(self, start: int, stop: int) -> list[PieceRange]:
-        return find_piece_ranges(self._reader, self._version, start, stop)
+        return await when_cached(find_piece_ranges, self._reader, self._version, start, stop)

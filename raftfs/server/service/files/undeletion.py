@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits
 from raftfs.common import buckets
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.server.service.options import WriteOptions
@@ -37,7 +38,7 @@ async def undo_last_deletion(
     proposer.access.authorize(requested)
     request_hash = request_fingerprint(requested) if write.key else b""  # a retry may get another plan
     try:
-        result = proposer.find_earlier_result(write, request_hash)
+        result = await when_cached(proposer.find_earlier_result, write, request_hash)
         if result is None:
             command = await thread.call(lambda reader: reader.run_query(_plan, requested))
             result = await proposer.propose(

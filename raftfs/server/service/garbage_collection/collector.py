@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, GarbageCollectionReport
 from raftfs.server.chunks.garbage_queue import QueueContents
@@ -100,9 +101,8 @@ class GarbageCollector:
             raise Unavailable(
                 f"this member cannot determine which chunks are still referenced: {self._consensus.rejoin_reason}"
             )
-        sealed = self._loop_reader.run_query(
-            load_erasure_log_indexes
-        ).sealed  # first, so that all releases before it are queued
+        # First, so that all releases before the seal are queued.
+        sealed = self._loop_reader.run_query(load_erasure_log_indexes).sealed
         await self._queue_released_chunks()
         await self._reader.call(self._check_suspects)
         await self._compare_slots(is_urgent=sealed > self.collected_index or self._store.evicted.is_low_on_space)
@@ -200,12 +200,15 @@ class RetentionEnforcer:
         if self._consensus.is_leader and capacity.has_full_member:
             await self.prune_history()
 
+    def _may_prune(self) -> bool:
+        return self.may_delete_by_age and self._reader.run_query(needs_pruning, self._clocks.time_ms())
+
     async def _prune(self) -> None:
         holds_until_s = -math.inf
-        if self.may_delete_by_age and not self._reader.run_query(needs_pruning, self._clocks.time_ms()):
+        if self.may_delete_by_age and not await when_cached(self._may_prune):
             await self.holds.publish(will_prune=False)
         # Checked again for each step: the clocks or the leader can change during a long run.
-        while self.may_delete_by_age and self._reader.run_query(needs_pruning, self._clocks.time_ms()):
+        while await when_cached(self._may_prune):
             if self._clock.monotonic() >= holds_until_s:
                 await self.holds.publish(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S

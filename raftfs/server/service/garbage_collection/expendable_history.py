@@ -11,6 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.context import ServiceContext
@@ -201,7 +202,7 @@ class ExpendableHistoryPruner:
             if is_urgent and self._context.reader.applied_position().format >= Since.READ_WINDOW:
                 grace_ms = int(1000 * min(self._chunk_grace_s, limits.HISTORY_READ_S))
             await self._proposer.propose(PruneExpendable(versions, grace_ms))
-            while self._context.reader.run_query(has_unreferenced_contents):
+            while await when_cached(self._context.reader.run_query, has_unreferenced_contents):
                 await self._rest_after(started_s)
                 started_s = self._context.clock.monotonic()
                 await self._proposer.propose(PruneExpendable([]))

@@ -16,6 +16,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError
@@ -126,7 +127,8 @@ class HoldPublisher:
         )
 
     async def _record(self, added: set[ReadHold], released: set[ReadHold]) -> None:
-        for batch in _batches(filter(self._can_be_recorded, sorted(added))):
+        recordable = [hold for hold in sorted(added) if await when_cached(self._can_be_recorded, hold)]
+        for batch in _batches(recordable):
             await self._proposer.propose(SetReadHolds(added=batch))
         for batch in _batches(sorted(released)):
             await self._proposer.propose(SetReadHolds(released=batch))

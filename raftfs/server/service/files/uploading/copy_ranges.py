@@ -14,6 +14,7 @@ from functools import partial
 import msgspec
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import TooLarge
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -84,8 +85,13 @@ class _UploadBuilder:
         """Reference the whole chunks of a range, and buffer the bytes between them."""
         at = scanned = source.start
         while scanned < source.stop:
-            chunks, scanned = self._reader.run_query(
-                find_unpatched_chunks, source.version.content, scanned, source.stop, limits.COMPOSE_CHUNKS_MAX
+            chunks, scanned = await when_cached(
+                self._reader.run_query,
+                find_unpatched_chunks,
+                source.version.content,
+                scanned,
+                source.stop,
+                limits.COMPOSE_CHUNKS_MAX,
             )
             for content, offset, chunk in chunks:
                 await self._buffer_range(source, at, offset)

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from raftfs import errors, limits
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.server.service.authorization import has_role, require_upload_access
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.uploading.abandoned_uploads import AbandonedUploadReaper, find_obsolete_parts
@@ -117,7 +118,7 @@ class QuotaAllowance:
         NotLeader or Unavailable."""
         if size <= claim.size:
             return
-        found = self._find_limits(claim)
+        found = await when_cached(self._find_limits, claim)
         if not found:
             claim.size = size
             return

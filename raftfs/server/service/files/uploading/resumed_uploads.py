@@ -10,6 +10,7 @@ import logging
 from collections.abc import Iterable
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.errors import Unavailable
 from raftfs.server.service.authorization import require_upload_access
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -55,7 +56,9 @@ class ResumedUploadVerifier:
         for start in range(0, upload.offset, _PAGE_BYTES):
             digests = [
                 ref.digest
-                for _, ref in self._reader.run_query(load_upload_chunks, upload.id, start, start + _PAGE_BYTES)
+                for _, ref in await when_cached(
+                    self._reader.run_query, load_upload_chunks, upload.id, start, start + _PAGE_BYTES
+                )
             ]
             here = await self._workers.run(self._replicas.local_presence_flags, digests)
             if elsewhere := [digest for digest, is_here in zip(digests, here, strict=True) if not is_here]:

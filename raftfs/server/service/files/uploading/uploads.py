@@ -20,6 +20,7 @@ import msgspec
 
 from raftfs import errors, limits
 from raftfs.common import paths
+from raftfs.common.disk.cached_reads import when_cached
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.common.net.tokens import part_name
@@ -191,7 +192,11 @@ class UploadService:
         body.limit_size(body.size_max)
         async with nullcontext() if name is None else self.take_exclusive_access(name, body):
             is_part = more or body.start > 0
-            if isinstance(command, CommitFile) and not is_part and self._is_single_chunk(command, body, write, name):
+            if (
+                isinstance(command, CommitFile)
+                and not is_part
+                and await when_cached(self._is_single_chunk, command, body, write, name)
+            ):
                 result = await self._put_single_chunk(command, body, sha256, write, name)
             else:
                 head = b"" if is_part else await body.read_head(self._inline_bytes_max(command, body))
@@ -298,7 +303,7 @@ class UploadService:
         # An earlier attempt may have gone through another leader, whose entries must be applied here first.
         if write.key is not None or (name is not None and not self._starts_new_part(name, body)):
             await self._proposer.read_barrier_as_leader(write)
-        if (replayed := self._find_idempotent_result(command, size, sha256, write)) is not None:
+        if (replayed := await when_cached(self._find_idempotent_result, command, size, sha256, write)) is not None:
             return replayed
         await self.verifier.verify([] if name is None else [name], write)
         existing = None if name is None else self._reader.run_query(find_upload, name)
@@ -320,7 +325,7 @@ class UploadService:
                     body,
                     write,
                     upload,
-                    tail=self._chunks_after_last_boundary(existing),
+                    tail=await when_cached(self._chunks_after_last_boundary, existing),
                     file_size=size,
                     keep_partial=name is not None,
                     checksum=checksum,
@@ -356,7 +361,7 @@ class UploadService:
         offset, sha256 = self._hashes.get(existing.id, (0, hashlib.sha256()))
         sha256 = sha256.copy()
         while offset < existing.offset:
-            pieces = self._reader.run_query(load_last_upload_chunks, existing.id, 0, offset + 1, 1)
+            pieces = await when_cached(self._reader.run_query, load_last_upload_chunks, existing.id, 0, offset + 1, 1)
             if not pieces:
                 raise errors.UploadNotFound("the upload was aborted, or has expired", outcome="not_applied")
             start, ref = pieces[-1]
@@ -396,9 +401,8 @@ class UploadService:
         cannot exist. The state machine either rejects the command, and records that under the idempotency key, or
         reports the missing upload, which means that nothing else is wrong.
         """
-        with self._reader.transaction():
-            if size is None or not self._commit_may_be_rejected(command, size):
-                return
+        if size is None or not await when_cached(self._commit_may_be_rejected, command, size):
+            return
         command = msgspec.structs.replace(command, size=size, upload=NO_UPLOAD)
         with suppress(errors.UploadNotFound):
             await self._proposer.submit(command, write, sha256=sha256)
@@ -526,7 +530,7 @@ class UploadService:
                     body,
                     write,
                     upload_id,
-                    tail=self._chunks_after_last_boundary(upload),
+                    tail=await when_cached(self._chunks_after_last_boundary, upload),
                     file_size=body.size_max,
                     keep_partial=True,
                     checksum=checksum,
@@ -580,7 +584,7 @@ class UploadService:
             if is_multipart_name(name):
                 await self._abort_multipart(name, write)
                 return
-            outcome = self._reader.run_query(load_stored_result, _commit_idempotency_key(name))
+            outcome = await when_cached(self._reader.run_query, load_stored_result, _commit_idempotency_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
                 require_upload_access(file.path)
                 return
@@ -594,7 +598,7 @@ class UploadService:
     async def _abort_multipart(self, name: str, write: WriteOptions) -> None:
         """Use the idempotency key, so that UploadNotFound means that something else has ended the upload."""
         request_hash = hash_chunk(name.encode())
-        if self._proposer.find_earlier_result(write, request_hash) is not None:
+        if await when_cached(self._proposer.find_earlier_result, write, request_hash) is not None:
             current_caller().record_path_for_audit(paths.ROOT)  # the upload's path is gone; nothing is revealed
             return
         abort = UploadAbort(self._get_upload(name).id)
@@ -603,7 +607,7 @@ class UploadService:
     async def _progress_after_barrier(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
         await self._proposer.read_barrier_as_leader(write)
-        outcome = self._reader.run_query(load_stored_result, _commit_idempotency_key(name))
+        outcome = await when_cached(self._reader.run_query, load_stored_result, _commit_idempotency_key(name))
         if outcome is not None:
             return _progress_of_committed_upload(name, raise_if_rejected(_without_foreign_detail(outcome[1])))
         await self.verifier.verify([name], write)

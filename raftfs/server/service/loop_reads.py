@@ -1,0 +1,60 @@
+"""Keeps the queries on the event loop from waiting for the disk (docs/design/requests.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Final
+
+from raftfs import limits
+from raftfs.common.disk.cached_reads import CachedReads
+from raftfs.errors import Unavailable
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.workers import DatabaseReaderThread, WorkerPool
+from raftfs.server.state import Reader
+
+_REST_TIMES: Final = 200  # the scans take at most this fraction of a core
+
+
+class LoopReads:
+    """Owns the threads that load missing pages, and follows the resident tables as they grow."""
+
+    def __init__(self, context: ServiceContext, open_reader: Callable[[], Reader]) -> None:
+        self._context = context
+        self._loaders = WorkerPool(limits.DISK_READ_THREADS, "raftfs-pages")
+        self._scanner = DatabaseReaderThread(open_reader, "raftfs-resident")
+        self._scanned_index = -1
+        self._next_scan_s = 0.0
+
+    def enable(self) -> None:
+        reads = CachedReads(self._run_loader, self._context.clock.monotonic)
+        self._context.reader.avoid_disk_waits(reads)
+        self._context.buckets.avoid_disk_waits(reads)
+
+    async def _run_loader(self, load: Callable[[], None]) -> None:
+        try:
+            async with asyncio.timeout(limits.DISK_READ_S_MAX):
+                await self._loaders.run(load)
+        except TimeoutError:
+            detail = f"this node's disk did not complete a read within {limits.DISK_READ_S_MAX:g} s"
+            raise Unavailable(detail, outcome="unknown", retry_after_s=1.0) from None  # a write may have preceded it
+
+    async def scan_if_changed(self) -> None:
+        index = self._context.consensus.applied_index
+        if index == self._scanned_index or self._context.clock.monotonic() < self._next_scan_s:
+            return
+        cpu_s = await self._scanner.call(_scan)
+        self._scanned_index = index
+        self._next_scan_s = self._context.clock.monotonic() + _REST_TIMES * cpu_s
+
+    async def close(self) -> None:
+        await self._loaders.close()
+        await self._scanner.close()
+
+
+def _scan(reader: Reader) -> float:
+    """Return the CPU time that the scan took."""
+    started_s = time.thread_time()
+    reader.refresh_resident_pages()
+    return time.thread_time() - started_s
