@@ -78,7 +78,7 @@ class Directory:
         """Replace a file atomically and durably."""
         if not self.path.exists():
             self.path.mkdir(mode=0o700, parents=True)
-            (self.path / ".gitignore").write_text("*\n")
+            self.hide_from_git()
         path = self.path / name
         path.parent.mkdir(mode=0o700, exist_ok=True)
         is_secret = path.suffix in (".key", ".token")
@@ -93,6 +93,11 @@ class Directory:
             os.fsync(parent)
         finally:
             os.close(parent)
+
+    def hide_from_git(self) -> None:
+        """A rule in the site's own .gitignore would stop matching if the directory is renamed."""
+        if os.access(self.path, os.W_OK) and not (self.path / ".gitignore").exists():
+            self.write(".gitignore", "*\n")
 
     def trusted(self) -> str:
         """Return the CAs that hosts trust. The one that issues certificates is first."""
@@ -117,6 +122,11 @@ class Comparison:
 
     def problems(self) -> list[str]:
         path = self._directory.path
+        if path.name == ".pki":
+            for name in (CA, NEXT_CA):
+                misplaced = path.with_name("pki") / name
+                if misplaced.exists() and not (path / name).exists():
+                    return [f"{misplaced} would be ignored, because {path} exists. Keep all secrets in one directory."]
         hosts_by_name: dict[str, list[str]] = {}
         for conflict in self.conflicts():
             if not {"all", conflict.name} & set(self._given["replace"]):
@@ -190,6 +200,8 @@ class Issuer:
 
     def run(self) -> None:
         given = self._given
+        if not self._check_mode:
+            self._directory.hide_from_git()
         for conflict in list(Comparison(self._directory, given).conflicts()):
             if {"all", conflict.name} & set(given["replace"]):
                 self._retire(conflict.digests)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import runpy
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -116,3 +117,20 @@ def test_expiring_certificate_is_renewed_and_its_key_is_encrypted_like_that_of_t
     assert site.issue() == ["n1.key", "n1.crt"]
     assert (site.pki / "n1.key").read_text().startswith("$ANSIBLE_VAULT")
     assert site.issue() == []
+
+
+def test_git_ignores_a_directory_that_the_playbooks_did_not_create(site, tmp_path):
+    site.issue(check_mode=True)
+    assert not (site.pki / ".gitignore").exists()
+    site.issue()
+    site.pki.rename(tmp_path / ".pki")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    assert subprocess.check_output(["git", "status", "--porcelain"], cwd=tmp_path) == b""
+
+
+def test_ca_in_the_unused_directory_is_not_overlooked(site, tmp_path):
+    assert "pki/ca.crt would be ignored" in site.problems(tmp_path / ".pki")
+    hidden = shutil.copytree(site.pki, tmp_path / ".pki")
+    assert site.problems(hidden) == ""
+    certificates.make_ca(site.pki / "next")
+    assert "pki/next/ca.crt would be ignored" in site.problems(hidden)

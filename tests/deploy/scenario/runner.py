@@ -122,7 +122,7 @@ def _copy_example(name: str, deploy: Path, wheels: Wheels) -> Path:
     """Copy an example inventory, with the wheel where it expects it, to a separate directory: the playbooks write
     certificates and tokens next to it."""
     where = deploy / "inventories" / name
-    shutil.copytree(DEPLOY / "inventories" / name, where, ignore=shutil.ignore_patterns("pki"))
+    shutil.copytree(DEPLOY / "inventories" / name, where, ignore=shutil.ignore_patterns("pki", ".pki"))
     (deploy / "wheels").mkdir()
     shutil.copy(wheels.first, deploy / "wheels")
     return where
@@ -265,7 +265,7 @@ class Scenario(PhaseRunner):
             members=NODES,
             frontends=FRONTENDS,
             backups=FRONTENDS,
-            pki=self.example / "pki",
+            pki=self.example / ".pki",
         )
         self.site.variables |= APPLY_VARIABLES
         self.second: ManagedCluster | None = None

@@ -9,8 +9,8 @@ raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.5.1-py3-none-any.whl"
 # The source cluster: the URLs of its members, its CA certificate, and a token created on it with
 # `raftfs token create second-site admin:/ --secret-to FILE`.
 raftfs_other_urls: ["https://192.0.2.11:7401", "https://192.0.2.12:7401", "https://192.0.2.13:7401"]
-raftfs_other_ca: "{{ inventory_dir }}/../example-3/pki/ca.crt"
-raftfs_other_token: "{{ inventory_dir }}/../example-3/pki/second-site.token"
+raftfs_other_ca: "{{ inventory_dir }}/../example-3/.pki/ca.crt"
+raftfs_other_token: "{{ inventory_dir }}/../example-3/.pki/second-site.token"
 
 # Paths to replicate (default: everything):
 # raftfs_follow_paths: [/team, /shared]

@@ -27,8 +27,7 @@ raftfs_replace_secrets: ""
 # The same as in the role raftfs_tls.
 raftfs_tls_dir: >-
   {%- set base = hostvars[groups['raftfs_nodes'][0]].inventory_dir -%}
-  {%- set is_ignored = '^pki$' in query('ansible.builtin.config', 'INVENTORY_IGNORE_PATTERNS') | flatten -%}
-  {%- set is_visible = (base ~ '/.pki') is not exists and ((base ~ '/pki') is exists or is_ignored) -%}
+  {%- set is_visible = (base ~ '/.pki') is not exists and (base ~ '/pki') is exists -%}
   {{ base }}/{{ 'pki' if is_visible else '.pki' }}
 raftfs_requests_per_s: 0
 raftfs_public_url: ""

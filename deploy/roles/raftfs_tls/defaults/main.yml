@@ -3,8 +3,7 @@
 # Ansible reads every file below an inventory directory, and would take a token for a host name. It skips hidden ones.
 raftfs_tls_dir: >-
   {%- set base = hostvars[groups['raftfs_nodes'][0]].inventory_dir -%}
-  {%- set is_ignored = '^pki$' in query('ansible.builtin.config', 'INVENTORY_IGNORE_PATTERNS') | flatten -%}
-  {%- set is_visible = (base ~ '/.pki') is not exists and ((base ~ '/pki') is exists or is_ignored) -%}
+  {%- set is_visible = (base ~ '/.pki') is not exists and (base ~ '/pki') is exists -%}
   {{ base }}/{{ 'pki' if is_visible else '.pki' }}
 raftfs_tls_make: true
 raftfs_tls_command: raftfs
