@@ -31,6 +31,7 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted
 from ansible.plugins.action import ActionBase
+from ansible.utils.display import Display
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 
@@ -40,6 +41,7 @@ PREVIOUS_CA = "previous/ca.crt"
 RETIRED = "retired"
 GATEWAYS = ("s3", "webdav")
 SERVERS = ("node", "frontend", *GATEWAYS)
+_STOLEN_PAGE = "docs/operations/security.md#compromised-credentials"
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 _HANDSHAKE_ROUNDS = 4
 
@@ -141,6 +143,7 @@ class Comparison:
             return [*problems, advice]
         if not self._directory.read(CA) and not self._given["has_members"]:
             return [f"{path / CA} is missing. Get the cluster's secrets, or set raftfs_tls_dir."]
+        problems = list(self._ineffective_replacements())
         if not self._given["make"]:
             for host in self._given["hosts"]:
                 for part in host["parts"]:
@@ -160,6 +163,51 @@ class Comparison:
                 # With the playbooks' own CA, such a certificate is issued anew.
                 if not self._given["make"] and _is_superseded(self._directory, host, part):
                     yield Conflict(f"{part['name']}.crt", host["name"], [])
+
+    def replaceable(self) -> dict[str, bool]:
+        """Return the files that raftfs_replace_secrets can name, each with whether this run would change it."""
+        in_use: dict[str, set[str]] = {CA: set()}
+        for host in self._given["hosts"]:
+            in_use[CA].update(_fingerprints(host["installed"].get(CA, "")))
+            for name, digests in _tokens(host).items():
+                in_use.setdefault(name, set()).update(digests)
+            for part in host["parts"]:
+                # Reissuing a client's certificate would leave the old key authorized.
+                if part["file"] in SERVERS or not self._given["make"]:
+                    installed = host["installed"].get(f"{part['file']}.crt", "")
+                    in_use[f"{part['name']}.crt"] = set(_fingerprints(installed))
+        conflicting = {conflict.name for conflict in self.conflicts()}
+        return {name: name in conflicting or self._is_new(name, digests) for name, digests in in_use.items()}
+
+    def _is_new(self, name: str, in_use: set[str]) -> bool:
+        text = self._directory.read(name)
+        is_variable = name == "root.token" and self._given["root_sha256"]
+        if not text and not is_variable:
+            return True
+        own = [self._token_digest(name)] if name.endswith(".token") else _fingerprints(text)
+        return bool(in_use) and not in_use.issuperset(own)
+
+    def _ineffective_replacements(self) -> Iterator[str]:
+        changes = self.replaceable()
+        changes["all"] = any(changes.values())
+        for name in self._given["replace"]:
+            if name not in changes:
+                yield (
+                    f"raftfs_replace_secrets cannot replace {name}. For the hosts of this run, it accepts "
+                    f"{', '.join(sorted(changes))}. To replace a client certificate, revoke it ({_STOLEN_PAGE})."
+                )
+            elif not changes[name]:
+                yield (
+                    f"raftfs_replace_secrets={name} would replace nothing. First {self._how_to_change(name)}. To "
+                    "finish an interrupted replacement, run the playbook without this name."
+                )
+
+    def _how_to_change(self, name: str) -> str:
+        if name == "all":
+            return f"move {self._directory.path} away"
+        if name == "root.token" and self._given["root_sha256"]:
+            return "change raftfs_root_token"
+        return f"delete {self._directory.path / name}"
 
     def _accepts_cas(self, installed: Sequence[str]) -> bool:
         if not installed:
@@ -410,6 +458,17 @@ def _validity(certificate: x509.Certificate) -> _Validity:
     return _Validity(certificate.not_valid_before.replace(tzinfo=UTC), certificate.not_valid_after.replace(tzinfo=UTC))
 
 
+def _compare(directory: Directory, given: Mapping[str, Any]) -> dict[str, Any]:
+    comparison = Comparison(directory, given)
+    if problems := comparison.problems():
+        return {"failed": True, "msg": "\n".join(["No changes were made.", *problems])}
+    if "all" in given["replace"]:
+        kept = [name for name, changes in comparison.replaceable().items() if not changes]
+        if kept:
+            Display().warning(f"raftfs_replace_secrets=all keeps what the controller still has: {', '.join(kept)}.")
+    return {"changed": False}
+
+
 class ActionModule(ActionBase):
     def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         super().run(tmp, task_vars)
@@ -419,9 +478,7 @@ class ActionModule(ActionBase):
             raise AnsibleActionFail(f"raftfs_tls_dir is {path}. It must be an absolute path on the controller.")
         directory = Directory(path, self._loader._vault)
         if given["state"] == "compared":
-            if problems := Comparison(directory, given).problems():
-                return {"failed": True, "msg": "\n".join(["No changes were made.", *problems])}
-            return {"changed": False}
+            return _compare(directory, given)
         if given["state"] == "issued":
             issuer = Issuer(directory, given, self._task.check_mode)
             issuer.run()

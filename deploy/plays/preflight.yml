@@ -37,6 +37,14 @@
   become: true
   any_errors_fatal: true
   tasks:
+    - name: Reject a replacement of secrets that this run would skip
+      ansible.builtin.fail:
+        msg: No changes were made. Use raftfs_replace_secrets with site.yml, on a cluster without raftfs_insecure.
+      run_once: true
+      when:
+        - raftfs_replace_secrets | default('') != ''
+        - raftfs_insecure | default(false) | bool or raftfs_expects in ['rotate', 'reboot']
+
     - name: Compare the controller's secrets with those of the hosts
       ansible.builtin.import_role:
         name: raftfs_tls

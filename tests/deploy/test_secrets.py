@@ -134,3 +134,30 @@ def test_ca_in_the_unused_directory_is_not_overlooked(site, tmp_path):
     assert site.problems(hidden) == ""
     certificates.make_ca(site.pki / "next")
     assert "pki/next/ca.crt would be ignored" in site.problems(hidden)
+
+
+@pytest.mark.parametrize("name", ["root.token", "ca.crt", "n1.crt", "all"])
+def test_naming_an_unchanged_secret_fails(site, name):
+    assert f"={name} would replace nothing" in site.problems(replace=[name])
+
+
+@pytest.mark.parametrize("name", ["root", "root.tokn", ".pki/root.token", "s3-excluded.token", "backup-n1.crt"])
+def test_name_that_cannot_be_replaced_fails_beside_one_that_can(site, name):
+    site.host["parts"].append({"file": "backup", "name": "backup-n1"})
+    (site.pki / "root.token").unlink()
+    assert f"cannot replace {name}." in site.problems(replace=["root.token", name])
+
+
+def test_deleting_the_file_does_not_rotate_a_root_token_from_the_variable(site):
+    (site.pki / "root.token").unlink()
+    assert "change raftfs_root_token" in site.problems(replace=["root.token"], root_sha256=site.host["root_tokens"][0])
+    assert site.problems(replace=["root.token"], root_sha256="0" * 64) == ""
+
+
+def test_updating_a_late_host_is_not_another_rotation(site):
+    late = dict(site.host)
+    (site.pki / "root.token").unlink()
+    site.issue(replace=["root.token"])
+    assert site.problems(replace=["root.token"]) == "", "no host has the new token, so the command can be repeated"
+    site.install()
+    assert "would replace nothing" in site.problems(replace=["root.token"], hosts=[site.host, late])

@@ -56,14 +56,14 @@
   run_once: true
   when: raftfs_expects in ['add', 'replace', 'remove', 'move', 'reboot']
 
-# Otherwise their firewalls or their CA would cut the excluded ones off.
+# Otherwise their firewalls or their CA would cut the excluded ones off, or those would still accept the old root token.
 - name: Require all running members
   ansible.builtin.assert:
     that: raftfs_excluded | rejectattr('id', 'in', raftfs_down) | list | length == 0
-    fail_msg: A change of the members or of the CA concerns all members. --limit may exclude only those that are down.
+    fail_msg: A change of the members, the CA or the root token concerns all members. --limit may exclude only those that are down.
     quiet: true
   run_once: true
-  when: raftfs_expects in ['add', 'replace', 'remove', 'move'] or raftfs_replace_secrets is search('(^|,) *(all|ca[.]crt) *(,|$)')
+  when: raftfs_expects in ['add', 'replace', 'remove', 'move'] or raftfs_replace_secrets is search('(^|,) *(all|ca[.]crt|root[.]token) *(,|$)')
 
 - name: Require an empty data directory on new nodes
   ansible.builtin.assert:

@@ -18,7 +18,8 @@ argument_specs:
         default: ""
         description: >-
           Comma-separated files in raftfs_tls_dir, such as root.token, or `all`. They overwrite the different secrets
-          that the hosts use, and are created if they are missing. Pass it with -e for one run of site.yml.
+          that the hosts use, and are created if they are missing. Pass it with -e for one run of site.yml,
+          which fails if a name is unknown or its secret would stay the same.
       raftfs_tls_make:
         type: bool
         default: true

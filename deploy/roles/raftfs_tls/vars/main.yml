@@ -38,6 +38,6 @@ raftfs_tls_settings:
   ca_name: "{{ raftfs_tls_ca_name }}"
   renew: "{{ raftfs_tls_renew | bool }}"
   step: "{{ raftfs_tls_step | default('') if raftfs_tls_new_ca | default(false) | bool else '' }}"
-  replace: "{{ raftfs_replace_secrets.split(',') | map('trim') | list if raftfs_expects | default('') != 'rotate' else [] }}"
+  replace: "{{ raftfs_replace_secrets.split(',') | map('trim') | select | list }}"
   root_sha256: "{{ raftfs_root_sha256 if raftfs_root_token else '' }}"
   has_members: "{{ ansible_play_hosts | intersect(groups['raftfs_nodes']) | length > 0 }}"
