@@ -3,10 +3,16 @@
 Must never happen: a host's CA or token is overwritten because this controller lacks it or has an older one. A secret on
 a host may differ from the controller's only if the file ``retired`` lists it, or if the administrator names it.
 
+Must never happen either: a revoked token or key regains access. The cluster keeps no record of revocations, so a
+credential that it rejects is registered only if it is known to be unused. Any other is replaced; see ``Registrar``.
+
 ``state`` is one of:
 
 - ``compared``: fail unless the directory suits ``hosts``. Changes nothing.
-- ``issued``: create what ``hosts`` need, after the ``step`` of a CA rotation, if any. Returns the ``written`` names.
+- ``issued``: create what ``hosts`` need, after the ``step`` of a CA rotation, if any. Returns the ``written`` names,
+  and those of them that are ``unused``.
+- ``registered``: have the cluster accept the services of ``hosts``. Runs on a member. Returns the ``written`` names,
+  and the ``subjects`` by which the cluster knows the services.
 - ``installed``: copy the files of ``host`` to it. Returns the changed ``paths``.
 
 A host is the value of ``raftfs_tls_needs`` (roles/raftfs_tls/vars/main.yml).
@@ -17,11 +23,12 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import secrets
 import shutil
 import ssl
 import subprocess
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -39,8 +46,19 @@ CA = "ca.crt"
 NEXT_CA = "next/ca.crt"
 PREVIOUS_CA = "previous/ca.crt"
 RETIRED = "retired"
+REGISTERED = "registered"
 GATEWAYS = ("s3", "webdav")
 SERVERS = ("node", "frontend", *GATEWAYS)
+CLIENTS = ("backup", "replicator", "mount")
+"""The services that authenticate with their certificates."""
+_GRANTS = {
+    "backup": "reader:/",
+    "replicator": "admin:/",  # makes its site a standby
+    "s3": "admin:/",  # reads the secrets of S3 keys
+    "webdav": "reader:/",  # reads all locks
+}
+_SUFFIX_DIGITS = 8
+_SUBJECT_LENGTH_MAX = 63
 _STOLEN_PAGE = "docs/operations/security.md#compromised-credentials"
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 _HANDSHAKE_ROUNDS = 4
@@ -56,6 +74,19 @@ class Conflict(NamedTuple):
     name: str
     host: str
     digests: Sequence[str]
+
+
+class Service(NamedTuple):
+    """A client of the cluster. It authenticates with the certificate ``part``, or else with a token."""
+
+    name: str
+    grants: list[str]
+    host: Host
+    part: Part | None = None
+
+    @property
+    def file(self) -> str:
+        return f"{self.name}.crt" if self.part else f"{self.name}.token"
 
 
 class Directory:
@@ -95,6 +126,15 @@ class Directory:
             os.fsync(parent)
         finally:
             os.close(parent)
+
+    def extend(self, name: str, entries: Sequence[str]) -> None:
+        """Add entries to a file that has one per line."""
+        present = set(self.read(name).split())
+        if not present.issuperset(entries):
+            self.write(name, "".join(f"{entry}\n" for entry in sorted(present.union(entries))))
+
+    def token_digest(self, name: str) -> str:
+        return hashlib.sha256(self.read(name).strip().encode()).hexdigest()
 
     def hide_from_git(self) -> None:
         """A rule in the site's own .gitignore would stop matching if the directory is renamed."""
@@ -227,7 +267,7 @@ class Comparison:
     def _token_digest(self, name: str) -> str:
         if name == "root.token" and self._given["root_sha256"]:
             return self._given["root_sha256"]
-        return hashlib.sha256(self._directory.read(name).strip().encode()).hexdigest()
+        return self._directory.token_digest(name)
 
     def _describe(self, name: str, hosts: str) -> str:
         if name == "root.token" and self._given["root_sha256"]:
@@ -245,6 +285,7 @@ class Issuer:
         self._given = given
         self._check_mode = check_mode
         self.written: list[str] = []
+        self.unused: list[str] = []  # new tokens, and certificates that have no predecessor
 
     def run(self) -> None:
         given = self._given
@@ -259,17 +300,27 @@ class Issuer:
             self._rotate_ca(given["step"])
         for host in given["hosts"]:
             for part in host["parts"]:
+                if not _has_predecessor(self._directory, host, part):
+                    self.unused.append(f"{part['name']}.crt")
                 if given["make"] and (given["renew"] or self._is_due(host, part)):
-                    self._issue(host, part)
+                    self._issue(host, part, _latest_subject(self._directory, host, part))
             for name in _tokens(host):
                 is_variable = name == "root.token" and given["root_sha256"]
                 if not is_variable and not self._directory.read(name):
                     self._create([name], ["token", "new", name])
+                    self.unused.append(name)
+
+    def replace(self, service: Service) -> None:
+        """Give a service another credential. Certificates are authorized by name, so a new key is not enough."""
+        if service.part:
+            self._issue(service.host, service.part, _new_subject(service.name))
+        else:
+            self._retire([self._directory.token_digest(service.file)])
+            self._create([service.file], ["token", "new", service.file])
 
     def _retire(self, digests: Sequence[str]) -> None:
-        if digests and not self._check_mode:
-            retired = {*self._directory.read(RETIRED).split(), *digests}
-            self._directory.write(RETIRED, "".join(f"{digest}\n" for digest in sorted(retired)))
+        if not self._check_mode:
+            self._directory.extend(RETIRED, digests)
 
     def _create_ca(self, name: str) -> None:
         if self._directory.read(name):
@@ -313,7 +364,7 @@ class Issuer:
             or _validity(own).end < datetime.now(UTC) + timedelta(days=float(host["days_left_min"]))
         )
 
-    def _issue(self, host: Host, part: Part) -> None:
+    def _issue(self, host: Host, part: Part, subject: str) -> None:
         name = part["name"]
         if CA not in self.written and not self._directory.read("ca.key"):
             raise AnsibleActionFail(
@@ -321,10 +372,14 @@ class Issuer:
                 "replace the CA (docs/operations/ansible.md#secrets)."
             )
         options = [f"--days={host['days']}", *(f"--host={each}" for each in _names(host, part))]
-        self._create([f"{name}.key", f"{name}.crt"], ["certs", "issue", ".", name, *options], inputs=[CA, "ca.key"])
+        arguments = ["certs", "issue", ".", subject, *options]
+        self._create([f"{name}.key", f"{name}.crt"], arguments, inputs=[CA, "ca.key"], stem=subject)
 
-    def _create(self, names: Sequence[str], arguments: Sequence[str], inputs: Sequence[str] = ()) -> None:
-        """Run a command among decrypted copies of ``inputs``, and keep the files ``names`` that it creates."""
+    def _create(
+        self, names: Sequence[str], arguments: Sequence[str], inputs: Sequence[str] = (), stem: str = ""
+    ) -> None:
+        """Run a command among decrypted copies of ``inputs``, and keep the files ``names`` that it creates.
+        ``stem``: the command's name for them, if it has another."""
         if set(names) <= set(self.written):
             return
         self.written += names
@@ -341,7 +396,94 @@ class Issuer:
             if done.returncode:
                 raise AnsibleActionFail(f"Cannot create {self._directory.path / names[-1]}: {done.stderr}")
             for name in names:
-                self._directory.write(name, Path(scratch, Path(name).name).read_text())
+                created = stem + Path(name).suffix if stem else Path(name).name
+                self._directory.write(name, Path(scratch, created).read_text())
+
+
+class Registrar:
+    """Has the cluster accept the services. ``run_module`` runs raftfs_tokens with the given arguments.
+
+    Only the current run can know that a credential is unused, because any file may come from a stale copy. The file
+    ``registered`` is evidence of the opposite, for when a certificate was deleted or the cluster was rebuilt."""
+
+    def __init__(
+        self, directory: Directory, given: Mapping[str, Any], check_mode: bool, run_module: Callable[..., Any]
+    ) -> None:
+        self._directory = directory
+        self._given = given
+        self._check_mode = check_mode
+        self._run_module = run_module
+        self._recorded = set(directory.read(REGISTERED).split())
+        self._services = list({one.name: one for host in given["hosts"] for one in _services(host)}.values())
+        self._cluster = ""
+
+    def run(self) -> dict[str, Any]:
+        issuer = Issuer(self._directory, self._given, self._check_mode)
+        rejected = self._find_rejected()
+        revoked = [service for service in rejected if self._may_be_revoked(service)]
+        self._require_replaceable(revoked)
+        self._record(revoked)
+        for service in revoked:
+            Display().warning(
+                f"The cluster does not accept {self._subject(service)}. It may have been revoked, so "
+                f"{service.file} is replaced ({_STOLEN_PAGE})."
+            )
+            issuer.replace(service)
+        if rejected and not self._check_mode:
+            self._send("registered", rejected)
+        self._record(self._services)
+        return {
+            "changed": bool(rejected),
+            "written": issuer.written,
+            "subjects": {service.name: self._subject(service) for service in self._services},
+            "diff": {"prepared": "\n".join(map(self._subject, rejected))},
+        }
+
+    def _find_rejected(self) -> list[Service]:
+        if not self._services:
+            return []
+        found = self._send("compared", self._services)
+        self._cluster = found["cluster"]
+        return [service for service in self._services if self._subject(service) in found["rejected"]]
+
+    def _send(self, state: str, services: Sequence[Service]) -> Mapping[str, Any]:
+        grants = {self._subject(service): service.grants for service in services}
+        tokens = {one.name: self._directory.read(one.file).strip() for one in services if not one.part}
+        return self._run_module(state=state, grants=grants, tokens=tokens)
+
+    def _may_be_revoked(self, service: Service) -> bool:
+        if self._entry(service) in self._recorded:
+            return True
+        return not (
+            self._is_provided(service) or self._given["is_new_cluster"] or service.file in self._given["unused"]
+        )
+
+    def _require_replaceable(self, revoked: Sequence[Service]) -> None:
+        problems = [
+            f"{self._subject(service)} was revoked, and authorizing that name again would admit the old key. Replace "
+            f"{self._directory.path / service.file} and its key, with the common name {_new_subject(service.name)}, "
+            f"and run site.yml ({_STOLEN_PAGE})."
+            for service in revoked
+            if self._is_provided(service)
+        ]
+        if problems:
+            raise AnsibleActionFail("\n".join(problems))
+
+    def _record(self, services: Sequence[Service]) -> None:
+        # A run that issues nothing also works with a read-only directory.
+        if not self._check_mode and os.access(self._directory.path, os.W_OK):
+            self._directory.extend(REGISTERED, [self._entry(service) for service in services])
+
+    def _entry(self, service: Service) -> str:
+        if self._is_provided(service):  # the administrator may provide it to a new cluster too
+            return f"{self._subject(service)}@{self._cluster}"
+        return self._subject(service) if service.part else self._directory.token_digest(service.file)
+
+    def _is_provided(self, service: Service) -> bool:
+        return service.part is not None and not self._given["make"]
+
+    def _subject(self, service: Service) -> str:
+        return _subject(service.part, self._directory.read(service.file)) if service.part else service.name
 
 
 def files_to_install(directory: Directory, host: Host, user: str, planned: Sequence[str]) -> list[dict[str, Any]]:
@@ -361,7 +503,53 @@ def files_to_install(directory: Directory, host: Host, user: str, planned: Seque
             if content == "":
                 raise AnsibleActionFail(f"{directory.path / source} is missing or empty.")
             files.append({"name": f"{service}.{kind}", "content": content, "mode": mode, "group": group})
+        subject = _subject(part, directory.read(f"{part['name']}.crt"))
+        if subject != part["name"]:  # a running client keeps its old certificate, so this file triggers a restart
+            files.append({"name": f"{service}.subject", "content": f"{subject}\n", "mode": 0o644, "group": "root"})
     return files
+
+
+def _services(host: Host) -> Iterator[Service]:
+    for part in host["parts"]:
+        kind = part["file"]
+        if kind in (*GATEWAYS, *CLIENTS):
+            grant = host["mount_grant"] if kind == "mount" else _GRANTS[kind]
+            yield Service(part["name"], [grant], host, part if kind in CLIENTS else None)
+    if host["is_prometheus"]:
+        yield Service("prometheus", [], host)
+
+
+def _subject(part: Part, text: str) -> str:
+    """Return the common name for a certificate: the one in ``text`` if ``_new_subject`` can have made it. Any other is
+    ignored, or a host could obtain a certificate for a name of its choice."""
+    pattern = rf"{re.escape(_subject_prefix(part['name']))}[0-9a-f]{{{_SUFFIX_DIGITS}}}"
+    for certificate in _certificates(text)[:1]:
+        for name in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME):
+            if part["file"] in CLIENTS and re.fullmatch(pattern, str(name.value)):
+                return str(name.value)
+    return part["name"]
+
+
+def _new_subject(name: str) -> str:
+    """The suffix is random, because a stale copy of the directory would repeat a counter."""
+    return _subject_prefix(name) + secrets.token_hex(_SUFFIX_DIGITS // 2)
+
+
+def _subject_prefix(name: str) -> str:
+    return name[: _SUBJECT_LENGTH_MAX - _SUFFIX_DIGITS - 1].rstrip(".-") + "."
+
+
+def _latest_subject(directory: Directory, host: Host, part: Part) -> str:
+    """A renewal keeps the name, even if another controller has chosen it."""
+    own = directory.read(f"{part['name']}.crt")
+    if own and not _is_superseded(directory, host, part):
+        return _subject(part, own)
+    return _subject(part, host["installed"].get(f"{part['file']}.crt", ""))
+
+
+def _has_predecessor(directory: Directory, host: Host, part: Part) -> bool:
+    has_own = any((directory.path / f"{part['name']}.{kind}").exists() for kind in ("crt", "key"))
+    return has_own or f"{part['file']}.crt" in host["installed"]
 
 
 def _tokens(host: Host) -> dict[str, list[str]]:
@@ -482,13 +670,28 @@ class ActionModule(ActionBase):
         if given["state"] == "issued":
             issuer = Issuer(directory, given, self._task.check_mode)
             issuer.run()
-            return {"changed": bool(issuer.written), "written": issuer.written}
+            return {"changed": bool(issuer.written), "written": issuer.written, "unused": issuer.unused}
+        try:
+            if given["state"] == "registered":
+                return self._register(directory, given, task_vars)
+            return self._install(directory, given, task_vars)
+        finally:
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+
+    def _register(self, directory: Directory, given: Mapping[str, Any], task_vars: Any) -> dict[str, Any]:
+        def run_module(**arguments: Any) -> dict[str, Any]:
+            arguments["command"] = given["member_command"]
+            result = self._execute_module("ansible.legacy.raftfs_tokens", arguments, task_vars=task_vars)
+            if result.get("failed"):
+                raise AnsibleActionFail(f"Cannot register the credentials of the services: {result.get('msg')}")
+            return result
+
+        return Registrar(directory, given, self._task.check_mode, run_module).run()
+
+    def _install(self, directory: Directory, given: Mapping[str, Any], task_vars: Any) -> dict[str, Any]:
         arguments = {
             "directory": given["destination"],
             "files": files_to_install(directory, given["host"], given["user"], given["planned"]),
             "reload": [f"raftfs-{part['file']}" for part in given["host"]["parts"] if part["file"] in SERVERS],
         }
-        try:
-            return self._execute_module("ansible.legacy.raftfs_credentials", arguments, task_vars=task_vars)
-        finally:
-            self._remove_tmp_path(self._connection._shell.tmpdir)
+        return self._execute_module("ansible.legacy.raftfs_credentials", arguments, task_vars=task_vars)

@@ -25,13 +25,6 @@ FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--without", "--timeout", "--no-
 PROVIDER_FILES = ("ca", "keys_file")
 NOT_FOUND = 3
 """The exit code of ``raftfs replicate status`` for a cluster that has never followed another one."""
-_SERVICE_GRANTS = {
-    "raftfs_backups": ("backup-{}", ["reader:/"]),
-    "raftfs_replicators": ("replicator-{}", ["admin:/"]),  # makes its site a standby
-    "raftfs_s3": ("s3-{}", ["admin:/"]),  # reads the secrets of S3 keys
-    "raftfs_webdav": ("webdav-{}", ["reader:/"]),  # reads all locks
-    "raftfs_prometheus": ("prometheus", []),
-}
 _STATES = {"writable": "accepts writes", "read-only": "is read-only", "silent": "is unavailable"}
 
 
@@ -118,16 +111,6 @@ def file_sha256(path: str, base: str) -> str:
     """Return the digest of a file on the controller, or "" if there is none. ``base`` completes a relative path."""
     file = Path(base, Path(path).expanduser())
     return hashlib.sha256(file.read_bytes()).hexdigest() if file.is_file() else ""
-
-
-def service_grants(hosts: Sequence[str], groups: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
-    """Return the permissions of the services on these hosts, by the name of each one's credential."""
-    return {
-        name.format(host): grants
-        for group, (name, grants) in _SERVICE_GRANTS.items()
-        for host in groups.get(group, [])
-        if host in hosts
-    }
 
 
 def stopped(service: tuple[str, str], host: str) -> str:
@@ -470,7 +453,6 @@ class FilterModule:
             "raftfs_file_sha256": file_sha256,
             "raftfs_host_problems": host_problems,
             "raftfs_join_address": join_address,
-            "raftfs_service_grants": service_grants,
             "raftfs_scrape_targets": scrape_targets,
             "raftfs_host_name": host_name,
             "raftfs_ids": ids,

@@ -31,6 +31,7 @@ class Inputs:
         self._unit = units / f"raftfs-{service}.service"
         self._config = etc / f"{service}.toml"
         self._ca = etc / "tls/ca.crt"
+        self._subject = etc / f"tls/{service}.subject"  # exists once a revoked certificate has been replaced
         self._applied = etc / f"{service}.applied"
         self._saved = etc / f"{service}.saved"
         self._release = release
@@ -67,6 +68,8 @@ class Inputs:
         lines = [*unit.splitlines(), *_without_other_members(read(self._config)).splitlines()]
         settings = [line for line in lines if line and not line.startswith("#")]
         inputs = [self._release, settings, read(self._ca), *map(read, credentials)]
+        if subject := read(self._subject):
+            inputs.append(subject)
         return hashlib.sha256(json.dumps(inputs).encode()).hexdigest()
 
 

@@ -1,7 +1,11 @@
-"""An Ansible module that registers the credentials of the deployment's services with the cluster.
+"""An Ansible module that registers the credentials of the deployment's services with the cluster. The action
+raftfs_secrets calls it, and decides what may be registered.
 
-``grants`` has the permissions of each name. A name with a secret in ``tokens`` is a token, which replaces a different
-one of that name. The others are certificates.
+``grants`` has the permissions of each name. A name in ``tokens`` is a token, and the others are certificates. ``state``
+is one of:
+
+- ``compared``: return the ``rejected`` names, and the identity of the ``cluster``.
+- ``registered``: register all of them. A token replaces a different one of its name.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ def main() -> None:
     module = AnsibleModule(
         argument_spec={
             "command": {"type": "path", "required": True},
+            "state": {"required": True, "choices": ["compared", "registered"]},
             "grants": {"type": "dict", "required": True},
             "tokens": {"type": "dict", "required": True, "no_log": True},
         },
@@ -25,21 +30,24 @@ def main() -> None:
     command = [module.params["command"], "token"]
     _, listed, _ = module.run_command([*command, "list", "--json"], check_rc=True)
     known = {entry["name"] for entry in json.loads(listed)}
-    registered = []
+    tokens = module.params["tokens"]
+    if module.params["state"] == "compared":
+        accepted = {name for name in known if name not in tokens or _is_accepted(module, tokens[name])}
+        rejected = sorted(module.params["grants"].keys() - accepted)
+        _, status, _ = module.run_command([module.params["command"], "cluster", "status", "--json"], check_rc=True)
+        module.exit_json(changed=False, rejected=rejected, cluster=json.loads(status).get("identity") or "")
     for name, grants in module.params["grants"].items():
-        token = module.params["tokens"].get(name)
-        if name in known and (token is None or _is_accepted(module, token)):
-            continue
-        registered.append(name)
-        options = ["--certificate"] if token is None else ["--file", "/dev/stdin"]
+        options = ["--file", "/dev/stdin"] if name in tokens else ["--certificate"]
         if name in known:
             options.append("--replace")
         if not module.check_mode:
-            module.run_command([*command, "create", name, *grants, *options], data=token, check_rc=True)
-    module.exit_json(changed=bool(registered), diff={"prepared": "\n".join(registered)})
+            module.run_command([*command, "create", name, *grants, *options], data=tokens.get(name), check_rc=True)
+    module.exit_json(changed=True)
 
 
 def _is_accepted(module: AnsibleModule, token: str) -> bool:
+    if not token:  # check mode has not created it
+        return False
     command = [module.params["command"], "token", "whoami"]
     code, _, error = module.run_command(command, environ_update={"RAFTFS_TOKEN": token})
     if code not in (0, _REJECTED_EXIT):

@@ -82,8 +82,8 @@
   tasks:
     - name: Register tokens and certificates
       ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: let_in
+        name: raftfs_tls
+        tasks_from: register
 
 - name: Restart the S3 gateways, one at a time
   hosts: raftfs_s3:!raftfs_now_leaving

@@ -75,8 +75,9 @@ def inputs(tmp_path):
         ("tls/node.crt", "renewed", False),
         ("tls/ca.crt", "another", True),
         ("secret", "another", True),
+        ("tls/node.subject", "another", True),
     ],
-    ids=["comment", "other member", "own address", "setting", "certificate", "CA", "credential"],
+    ids=["comment", "other member", "own address", "setting", "certificate", "CA", "credential", "common name"],
 )
 def test_check_mode_predicts_whether_a_change_restarts_the_node(tmp_path, inputs, name, text, restarts):
     assert inputs.have_changed({str(tmp_path / name): text}) is restarts

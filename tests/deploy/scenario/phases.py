@@ -228,6 +228,7 @@ STEPS: Final = (
     PhaseSpec("again", "second run", second_run),
     PhaseSpec("check", "--check on machines that serve", dry_run_after_deploy),
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
+    PhaseSpec("stolen", "stolen credentials, revoked and replaced", secrets_phases.stolen_credentials),
     PhaseSpec("colleague", "a second controller, with the collection", secrets_phases.second_controller),
     PhaseSpec("secrets", "lost secrets, and a stale copy", secrets_phases.lost_secrets),
     PhaseSpec("expired", "expired certificates", secrets_phases.expired_certificates, has_outage=True),

@@ -1,4 +1,4 @@
-"""Phases of the deploy test: a second administrator, lost secrets, and expired certificates."""
+"""Phases of the deploy test: a second administrator, stolen and lost secrets, and expired certificates."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ import json
 import shutil
 from typing import Final
 
+from raftfs import AsyncClient
 from raftfs.common.net import certificates
 from raftfs.errors import NotTrusted, Unauthorized
 from tests.deploy.harness.controller import AnsibleController
+from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, PROMETHEUS_DIR
 from tests.deploy.harness.site_repository import SiteRepository
 from tests.deploy.scenario import checks
 from tests.deploy.scenario.interfaces import use_all_interfaces
@@ -60,6 +62,34 @@ async def second_controller(trial: Scenario) -> None:
     for name in ("n2.crt", "n2.key"):
         shutil.copy(pki / name, site.trust.folder)
     await checks.expect_current_certificates(site)
+
+
+async def stolen_credentials(trial: Scenario) -> None:
+    """The security guide's procedure, for the playbooks' own credentials and for a key of the apply file."""
+    site = trial.site
+    loot = shutil.copytree(site.trust.folder, trial.folder / "stolen")
+    stolen = {name: {"token": f"@{loot / name}.token"} for name in ("s3-f1", "webdav-f1", "prometheus")}
+    stolen |= {name: {"cert": f"{loot / name}.crt", "key": f"{loot / name}.key"} for name in ("backup-f1", "mount-f1")}
+    before = await checks.invocations(site)
+    async with site.connect() as client:
+        for name in (*stolen, "my_app"):
+            await client.admin.tokens.revoke(name, descendants=True)
+        secret = "another-secret-from-the-vault"
+        await site.play("site.yml", variables=APPLY_VARIABLES | {"raftfs_apply_secrets": {"APP_SECRET": secret}})
+        if await client.admin.tokens.s3_secret("my_app") != secret:
+            raise CheckFailed("the declared key does not have its new secret")
+    url = site.cluster.urls[site.members[0]]
+    for name, credential in stolen.items():
+        async with AsyncClient(url, ca=site.trust.bundle, **credential) as thief:
+            try:
+                await thief.admin.cluster.status()
+            except Unauthorized:
+                continue
+        raise CheckFailed(f"the revoked credential {name} is accepted again")
+    await checks.expect_restarted(site, before, {"s3 on f1", "webdav on f1", "mount on f1"})
+    await use_all_interfaces(trial, "after-theft")
+    for options in ("--cert backup.crt --key backup.key", f"--token @{PROMETHEUS_DIR}/raftfs.token"):
+        await site.run("f1", f"cd /etc/raftfs/tls && raftfs --ca ca.crt {options} token whoami --endpoint {url}")
 
 
 async def lost_secrets(trial: Scenario) -> None:

@@ -1,6 +1,6 @@
 ---
-# Mounts the store. An existing mount stays unless its release, options or rights have to change: it reads new certificates
-# by itself, and gets the addresses of new members when it is mounted the next time.
+# Mounts the store. An existing mount stays unless its release, options, name or rights have to change: it reads renewed
+# certificates by itself, and gets the addresses of new members when it is mounted the next time.
 - name: Inspect the mount process
   ansible.builtin.shell:
     cmd: tr '\0' '\n' < /proc/$(systemctl show --property=MainPID --value raftfs-mount.service)/cmdline
@@ -23,15 +23,23 @@
   vars:
     raftfs_tls_mine: node
 
+- name: Check whether the mount was started with a certificate that has been revoked
+  ansible.builtin.command:
+    argv: [cmp, "{{ raftfs_tls_on_machine }}/mount.subject", "{{ raftfs_etc }}/mount.applied"]
+  register: raftfs_mount_renamed
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  when: raftfs_mount_name != 'mount-' ~ inventory_hostname
+
 - name: Check for a pending restart of raftfs-mount
   ansible.builtin.set_fact:
     raftfs_has_to_mount: "{{ raftfs_is_outdated }}"
   changed_when: ansible_check_mode and raftfs_is_outdated | bool
   vars:
     raftfs_is_outdated: "{{ not raftfs_mounted.stdout_lines | raftfs_mount_serves(raftfs_mount_words, raftfs_release_dir)
-      or raftfs_known.rc | default(1) == 0 and raftfs_mount_grants != [raftfs_mount_grant] }}"
-    raftfs_mount_grants: "{{ raftfs_known.stdout | default('[]', true) | from_json | selectattr('name', 'equalto', raftfs_mount_name)
-      | map(attribute='grants') | first | default([]) }}"
+      or raftfs_mount_renamed.rc | default(0) != 0
+      or raftfs_known.rc | default(1) == 0 and raftfs_mount_grants_now != [raftfs_mount_grant] }}"
 
 - name: Remount the filesystem
   when: raftfs_has_to_mount | bool and not ansible_check_mode
@@ -61,13 +69,13 @@
         msg: "{{ raftfs_unmounted.stderr_lines }}"
       when: raftfs_unmounted.stderr | default('') != ''
 
-    - name: Authorize the mount and create its directory in the cluster
+    - name: Update the permissions of the mount and create its directory in the cluster
       ansible.builtin.shell:
         cmd: |
           set -eu
-          {% if not raftfs_insecure | bool %}
-          # The rights of a token never change, so other rights need another token.
-          {{ raftfs_command }} token revoke {{ raftfs_mount_name | quote }} || true
+          {% if not raftfs_insecure | bool and raftfs_mount_grants_now != [raftfs_mount_grant] %}
+          # The rights of a token never change, so other rights need another token. A revoked name must fail here.
+          {{ raftfs_command }} token revoke {{ raftfs_mount_name | quote }}
           {{ raftfs_command }} token create {{ raftfs_mount_name | quote }} --certificate \
             {{ (raftfs_mount_grant.role ~ ':' ~ raftfs_mount_grant.prefix) | quote }}
           {% endif %}
@@ -110,3 +118,12 @@
         name: raftfs-mount.service
         state: restarted
         daemon_reload: true
+
+    - name: Record the name that the mount started with
+      ansible.builtin.copy:
+        content: "{{ raftfs_mount_name }}\n"
+        dest: "{{ raftfs_etc }}/mount.applied"
+        owner: root
+        group: root
+        mode: "0644"
+      when: raftfs_mount_renamed is not skipped

@@ -8,13 +8,5 @@
   run_once: true
   register: raftfs_tls_issued
 
-- name: Install and reload certificates, keys and gateway tokens
-  ansible.legacy.raftfs_secrets:
-    state: installed
-    settings: "{{ raftfs_tls_settings }}"
-    host: "{{ raftfs_tls_host }}"
-    destination: "{{ raftfs_tls_on_machine }}"
-    user: "{{ raftfs_user }}"
-    planned: "{{ raftfs_tls_issued.written if ansible_check_mode else [] }}"
-  register: raftfs_tls_installed
-  when: raftfs_tls_host.parts | length > 0
+- name: Install the secrets
+  ansible.builtin.import_tasks: secrets_install.yml

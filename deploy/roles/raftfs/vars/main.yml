@@ -96,7 +96,9 @@ raftfs_mount_files: "{{ [] if raftfs_insecure | bool else ['ca=' ~ raftfs_tls_on
   'cert=' ~ raftfs_tls_on_machine ~ '/mount.crt', 'key=' ~ raftfs_tls_on_machine ~ '/mount.key'] }}"
 
 # The name under which the cluster knows a mount, and the rights of the mount.
-raftfs_mount_name: "mount-{{ inventory_hostname }}"
+raftfs_mount_name: "{{ raftfs_registered.subjects['mount-' ~ inventory_hostname] | default('mount-' ~ inventory_hostname) }}"
+raftfs_mount_grants_now: "{{ raftfs_known.stdout | default('[]', true) | from_json | selectattr('name', 'equalto', raftfs_mount_name)
+  | map(attribute='grants') | first | default([]) }}"
 raftfs_mount_grant: {role: "{{ 'reader' if 'ro' in raftfs_mount_options else 'writer' }}", prefix: "{{ raftfs_mount_path }}"}
 
 raftfs_restore_words: >-
