@@ -13,6 +13,7 @@ from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, DeadlineExceeded, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.interfaces.csi.kubernetes import Kubernetes, KubernetesError
 from raftfs.models import ClusterStatus
+from raftfs_cli.kubernetes import chart_tokens
 from raftfs_cli.provisioning.reconciler import TEMPORARY_ERRORS
 
 T = TypeVar("T")
@@ -26,7 +27,7 @@ async def prepare(
     client: AsyncClient,
     api: Kubernetes,
     config_map: str,
-    tokens: Mapping[str, tuple[str, list[str]]],
+    tokens: chart_tokens.Tokens,
     report: Report,
     *,
     witness: str | None = None,
@@ -42,15 +43,13 @@ async def prepare(
         return identity
 
     identity = await retry_while_unavailable(read_identity, report)
-    await retry_while_unavailable(partial(api.patch, config_map, {"data": {"identity": identity}}), report)
+    await retry_while_unavailable(
+        partial(chart_tokens.record_cluster, client, api, config_map, identity, tokens), report
+    )
     report(f"recorded the cluster's identity {identity}")
     if witness is not None:
         await retry_while_unavailable(partial(_name_witness, client, witness, report), report)
-    for name, (token, grants) in tokens.items():
-        await retry_while_unavailable(
-            partial(client.admin.tokens.create, name, grants, token=token, replace=True), report
-        )
-        report(f"registered token {name}")
+    await retry_while_unavailable(partial(chart_tokens.register, client, api, config_map, tokens, report), report)
 
 
 async def _name_witness(client: AsyncClient, witness: str, report: Report) -> None:

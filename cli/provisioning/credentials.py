@@ -91,8 +91,7 @@ class CredentialReconciler:
             return
         if found.s3 or found.type != "token":
             raise errors.Conflict("an S3 key or a certificate has this name: revoke it, or choose another name")
-        request = Request("GET", "/v1/tokens", query={"hashes": "true"}, headers={CHECKS_ACTIONS: "true"})
-        hashes = {one.name: one.sha256 for one in (await self._client._fetch_json(request, TokenList)).tokens}
+        hashes = {one.name: one.sha256 for one in await list_tokens_with_hashes(self._client)}
         has_other_secret = bytes.fromhex(hashes.get(spec.name) or "") != digest_of(spec.secret)
         await self._replace_if_different(spec.name, {"secret": has_other_secret, **_compare_limits(found, spec)}, write)
 
@@ -170,6 +169,11 @@ class CredentialReconciler:
     async def _change_if_different(self, differences: Mapping[str, bool], write: _Write, note: str = "") -> None:
         if names := [name for name, differs in differences.items() if differs]:
             await self._change(f"change {', '.join(names)}{note}", write)
+
+
+async def list_tokens_with_hashes(client: AsyncClient) -> list[TokenEntry]:
+    request = Request("GET", "/v1/tokens", query={"hashes": "true"}, headers={CHECKS_ACTIONS: "true"})
+    return (await client._fetch_json(request, TokenList)).tokens
 
 
 async def _unless_missing(lookup: Awaitable[T]) -> T | None:

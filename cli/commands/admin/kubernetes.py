@@ -76,16 +76,17 @@ def prepare(
     """Wait until the cluster has formed, record that in Kubernetes, and register access tokens.
 
     The chart runs this command after each installation and upgrade. Each token is named kubernetes-NAME, and replaces a
-    different token of that name. --witness applies only to a cluster whose placement has never been set.
+    different token of that name. The command fails if a token was revoked.
+    --witness applies only to a cluster whose placement has never been set.
     Each --directory gets a token kubernetes-directory-NAME in a Secret, and all other such tokens are revoked.
     """
     from raftfs.common.net.tokens import read_token
     from raftfs.interfaces.csi.kubernetes import Kubernetes
-    from raftfs_cli.kubernetes import jobs
+    from raftfs_cli.kubernetes import chart_tokens, jobs
     from raftfs_cli.kubernetes.directory_tokens import reconcile_directory_tokens
 
     tokens = {
-        f"kubernetes-{Path(file).stem}": (read_token(f"@{file}"), [grant] if grant else [])
+        chart_tokens.NAME_PREFIX + Path(file).stem: (read_token(f"@{file}"), [grant] if grant else [])
         for file, _, grant in (text.partition("=") for text in token_files)
     }
     api, path = Kubernetes.in_cluster(), f"/api/v1/namespaces/{namespace}/configmaps/{config_map}"

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from raftfs import AsyncClient
-from raftfs.common.net.tokens import make_token
-from raftfs.errors import Conflict, RaftfsError
+from raftfs.common.net.tokens import digest_of, make_token
+from raftfs.errors import ConfigError, Conflict, RaftfsError
 from raftfs.interfaces.csi.kubernetes import Kubernetes
 from raftfs.testing import LocalCluster
 from raftfs_cli.kubernetes import jobs
+from raftfs_cli.provisioning.credentials import list_tokens_with_hashes
 from tests.support.clusters import NO_ELECTIONS
 
 pytestmark = pytest.mark.cluster
@@ -27,25 +27,86 @@ def cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
-async def test_tokens_are_registered_only_after_the_cluster_is_recorded(cluster: LocalCluster, tmp_path: Path) -> None:
-    statuses, seen = [403, 503, 200, 200], list[tuple[Any, list[str]]]()
+class Release:
+    """The setup Job, and an API server with its ConfigMap."""
 
-    async def respond(request: web.BaseRequest) -> web.Response:
-        seen.append((await request.json(), [token.name for token in await client.admin.tokens.list()]))
-        return web.json_response({"message": "no permission"}, status=statuses.pop(0))
+    def __init__(self, client: AsyncClient, folder: Path) -> None:
+        self.client = client
+        self.tokens = {"kubernetes-s3": make_token(), "kubernetes-admin": make_token()}
+        self.record: dict[str, str] = {}
+        self.statuses: list[int] = []  # of the next responses
+        self._account = folder / "token"
+        self._account.write_text("token")
 
-    (tmp_path / "token").write_text("token")
-    async with (
-        AsyncClient(cluster.url) as client,
-        RawTestServer(respond) as server,
-        Kubernetes(str(server.make_url("")), tmp_path / "token") as api,
-    ):
-        with pytest.raises(RaftfsError, match="no permission"):
-            await jobs.prepare(client, api, "/marker", {"s3": (make_token(), ["admin:/"])}, print)
-        for _ in range(2):  # the second token replaces the first
-            await jobs.prepare(client, api, "/marker", {"s3": (make_token(), ["admin:/"])}, print)
-        patch = {"data": {"identity": (await client.admin.cluster.status()).identity}}
-    assert seen == [(patch, []), (patch, []), (patch, []), (patch, ["s3"])]
+    async def prepare(self, grant: str = "admin:/") -> None:
+        tokens = {name: (token, [grant]) for name, token in self.tokens.items()}
+        async with RawTestServer(self._respond) as server, Kubernetes(str(server.make_url("")), self._account) as api:
+            await jobs.prepare(self.client, api, "/marker", tokens, print)
+
+    async def accepted(self) -> set[str]:
+        digests = {bytes.fromhex(token.sha256) for token in await list_tokens_with_hashes(self.client)}
+        return {name for name, token in self.tokens.items() if digest_of(token) in digests}
+
+    async def _respond(self, request: web.BaseRequest) -> web.Response:
+        status = self.statuses.pop(0) if self.statuses else 200
+        if status != 200:
+            return web.json_response({"message": "no permission"}, status=status)
+        self.record |= (await request.json())["data"]
+        return web.json_response({"data": self.record} if self.record else {})
+
+
+@pytest.fixture
+async def release(cluster: LocalCluster, tmp_path: Path) -> AsyncIterator[Release]:
+    async with AsyncClient(cluster.url) as client:
+        yield Release(client, tmp_path)
+        for token in await client.admin.tokens.list():
+            await client.admin.tokens.revoke(token.name)
+
+
+async def test_tokens_are_registered_only_after_the_cluster_is_recorded(release: Release) -> None:
+    release.statuses = [200, 403, 503]
+    with pytest.raises(RaftfsError, match="no permission"):
+        await release.prepare()
+    assert await release.accepted() == set()
+    await release.prepare()
+    assert await release.accepted() == set(release.tokens)
+    assert release.record["identity"] == (await release.client.admin.cluster.status()).identity
+
+
+@pytest.mark.parametrize("requests", [2, 3, 4])
+async def test_interrupted_job_is_not_mistaken_for_a_revocation(release: Release, requests: int) -> None:
+    release.statuses = [200] * requests + [403]
+    with pytest.raises(RaftfsError, match="no permission"):
+        await release.prepare()
+    await release.prepare()
+    assert await release.accepted() == set(release.tokens)
+
+
+@pytest.mark.parametrize("kept", [None, ["identity"], []], ids=["recorded", "older chart", "emptied"])
+async def test_revoked_token_needs_a_new_secret(release: Release, kept: list[str] | None) -> None:
+    await release.prepare()
+    if kept is not None:
+        release.record = {key: release.record[key] for key in kept}
+    await release.client.admin.tokens.revoke("kubernetes-s3")
+    release.tokens["kubernetes-admin"] = make_token()
+    stolen = release.tokens["kubernetes-s3"]
+    for _ in range(2):  # the second time, a stale copy of the Secret follows the rotation
+        release.tokens["kubernetes-s3"] = stolen
+        with pytest.raises(ConfigError, match=r"Delete s3\.token from"):
+            await release.prepare()
+        assert await release.accepted() == {"kubernetes-admin"}
+        release.tokens["kubernetes-s3"] = make_token()
+        await release.prepare()
+        assert await release.accepted() == set(release.tokens)
+
+
+async def test_ordinary_upgrades_change_permissions_and_add_tokens(release: Release) -> None:
+    await release.prepare()
+    release.record = {"identity": release.record["identity"]}
+    await release.prepare()
+    release.tokens["kubernetes-csi"] = make_token()
+    await release.prepare("admin:/volumes")
+    assert [token.grants[0].prefix for token in await release.client.admin.tokens.list()] == ["/volumes"] * 3
 
 
 async def test_upgrade_check(cluster: LocalCluster) -> None:

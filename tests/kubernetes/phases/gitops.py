@@ -18,7 +18,8 @@ _SMALL: Final = {"replicas": 1, "resources": {"requests": {"cpu": "10m", "memory
 
 
 async def sync_and_rotate(scenario: KubernetesScenario) -> None:
-    """The first sync creates the Secrets too, the second changes nothing, and the third rotates credentials."""
+    """The first sync creates the Secrets too, and the second changes nothing. After a revocation, a sync fails until
+    the token is rotated."""
     application = yaml.safe_load(manual.example("Argo CD", "kind: Application"))
     values = application["spec"]["source"]["helm"]["valuesObject"]
     values |= {"image": {"repository": images.REPOSITORY}, "members": _SMALL, "s3": _SMALL}
@@ -35,6 +36,10 @@ async def sync_and_rotate(scenario: KubernetesScenario) -> None:
     expect(await _read_state(kubernetes) == before, "the second sync has restarted pods or changed the marker")
 
     old_token = (folder / "s3.token").read_text().strip()
+    for name in ("kubernetes-s3", "app"):
+        await kubernetes.execute("raftfs-0", "raftfs", "token", "revoke", "--descendants", name)
+    await argo_cd.sync(kubernetes, application, secrets, setup_error="Delete s3.token from")
+    expect(not await _is_accepted(kubernetes, folder, old_token), "the revoked token works again")
     (folder / "s3.token").unlink()
     (folder / "app.secret").unlink()
     await argo_cd.sync(kubernetes, application, await _create_secrets(kubernetes, folder))

@@ -15,7 +15,7 @@
 {{- $_ := set (unset $key "secretKeyRef") "secret_env" (printf "KEY_%d" $n) }}
 {{- end }}
 # The setup Job records the cluster's identity here. From then on, members with empty volumes never form a new cluster.
-# Like the volumes, it outlives the release.
+# It also records the digests of registered tokens. Like the volumes, the ConfigMap outlives the release.
 apiVersion: v1
 kind: ConfigMap
 metadata:
