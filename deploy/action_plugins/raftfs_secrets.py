@@ -24,6 +24,7 @@ import hashlib
 import os
 import re
 import secrets
+import shlex
 import shutil
 import ssl
 import subprocess
@@ -415,7 +416,6 @@ class Registrar:
         self._run_module = run_module
         self._recorded = set(directory.read(REGISTERED).split())
         self._services = list({one.name: one for host in given["hosts"] for one in _services(host)}.values())
-        self._cluster = ""
 
     def run(self) -> dict[str, Any]:
         issuer = Issuer(self._directory, self._given, self._check_mode)
@@ -443,7 +443,6 @@ class Registrar:
         if not self._services:
             return []
         found = self._send("compared", self._services)
-        self._cluster = found["cluster"]
         return [service for service in self._services if self._subject(service) in found["rejected"]]
 
     def _send(self, state: str, services: Sequence[Service]) -> Mapping[str, Any]:
@@ -452,17 +451,20 @@ class Registrar:
         return self._run_module(state=state, grants=grants, tokens=tokens)
 
     def _may_be_revoked(self, service: Service) -> bool:
-        if self._entry(service) in self._recorded:
-            return True
-        return not (
-            self._is_provided(service) or self._given["is_new_cluster"] or service.file in self._given["unused"]
-        )
+        is_recorded = self._entry(service) in self._recorded
+        if service.part and self._is_provided(service):
+            # The playbooks never see it being created, so it counts as unused until there is evidence of use.
+            installed = service.host["installed"].get(f"{service.part['file']}.crt", "")
+            was_installed = bool(installed) and _subject(service.part, installed) == self._subject(service)
+            return (is_recorded or was_installed) and not self._given["is_new_cluster"]
+        return is_recorded or not (self._given["is_new_cluster"] or service.file in self._given["unused"])
 
     def _require_replaceable(self, revoked: Sequence[Service]) -> None:
         problems = [
-            f"{self._subject(service)} was revoked, and authorizing that name again would admit the old key. Replace "
+            f"{self._subject(service)} may have been revoked, and that name would admit the old key again. Replace "
             f"{self._directory.path / service.file} and its key, with the common name {_new_subject(service.name)}, "
-            f"and run site.yml ({_STOLEN_PAGE})."
+            f"and run site.yml ({_STOLEN_PAGE}). If it was never revoked, first run instead: "
+            + shlex.join(["raftfs", "token", "create", self._subject(service), *service.grants, "--certificate"])
             for service in revoked
             if self._is_provided(service)
         ]
@@ -475,8 +477,6 @@ class Registrar:
             self._directory.extend(REGISTERED, [self._entry(service) for service in services])
 
     def _entry(self, service: Service) -> str:
-        if self._is_provided(service):  # the administrator may provide it to a new cluster too
-            return f"{self._subject(service)}@{self._cluster}"
         return self._subject(service) if service.part else self._directory.token_digest(service.file)
 
     def _is_provided(self, service: Service) -> bool:

@@ -4,7 +4,7 @@ raftfs_secrets calls it, and decides what may be registered.
 ``grants`` has the permissions of each name. A name in ``tokens`` is a token, and the others are certificates. ``state``
 is one of:
 
-- ``compared``: return the ``rejected`` names, and the identity of the ``cluster``.
+- ``compared``: return the ``rejected`` names.
 - ``registered``: register all of them. A token replaces a different one of its name.
 """
 
@@ -34,8 +34,7 @@ def main() -> None:
     if module.params["state"] == "compared":
         accepted = {name for name in known if name not in tokens or _is_accepted(module, tokens[name])}
         rejected = sorted(module.params["grants"].keys() - accepted)
-        _, status, _ = module.run_command([module.params["command"], "cluster", "status", "--json"], check_rc=True)
-        module.exit_json(changed=False, rejected=rejected, cluster=json.loads(status).get("identity") or "")
+        module.exit_json(changed=False, rejected=rejected)
     for name, grants in module.params["grants"].items():
         options = ["--file", "/dev/stdin"] if name in tokens else ["--certificate"]
         if name in known:

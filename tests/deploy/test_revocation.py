@@ -190,6 +190,7 @@ def test_certificate_of_another_ca_needs_a_new_name(site):
     certificates.issue(site.pki, site.name)
     site.play(make=False)
     loot = site.steal_and_revoke()
+    (site.pki / "registered").unlink()
     with pytest.raises(AnsibleActionFail, match=r"with the common name backup-h\.[0-9a-f]{8},"):
         site.play(make=False)
     issued = certificates.issue(site.pki, "backup-h.0123abcd")
