@@ -39,7 +39,7 @@
   tasks:
     - name: Reject a replacement of secrets that this run would skip
       ansible.builtin.fail:
-        msg: No changes were made. Use raftfs_replace_secrets with site.yml, on a cluster without raftfs_insecure.
+        msg: No changes were made. Use raftfs_replace_secrets with site.yml, on a cluster with access control.
       run_once: true
       when:
         - raftfs_replace_secrets | default('') != ''
