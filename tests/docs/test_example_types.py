@@ -18,6 +18,7 @@ CONFIG = """
 strict = True
 mypy_path = {root}
 follow_imports = silent
+untyped_calls_exclude = dask
 # Third-party packages that have no type information, or that the development environment does not install.
 [mypy-boto3.*,botocore.*,dask.*,deltalake.*,duckdb.*,fsspec.*,gunicorn.*,numpy.*,obstore.*,pandas.*,polars.*,pyarrow.*,upath.*,xarray.*,zarr.*]
 ignore_missing_imports = True
