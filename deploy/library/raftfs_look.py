@@ -43,6 +43,10 @@ options:
     description: The name or IP address at which others reach this machine.
     type: str
     required: true
+  has_peers:
+    description: Whether the machine is a member that other members must reach.
+    type: bool
+    required: true
   port:
     description: A port on which to try whether the machine reaches itself at that address.
     type: int
@@ -108,7 +112,7 @@ resolved:
   type: dict
   returned: always
 listen:
-  description: The given address if others can reach a server that listens on it, and otherwise a wildcard address.
+  description: The given address, or a wildcard address if others need that to reach the machine at the given one.
   type: str
   returned: always
 reaches_itself:
@@ -185,6 +189,7 @@ disk_bytes:
 
 _REFUSED = "refused"
 _PROBES_MAX = 32
+_LOOPBACK_LABELS = {"localhost", "ip6-localhost", "ip6-loopback"}
 _TOML_AS_JSON = "import json, sys, tomllib; print(json.dumps(tomllib.load(open(sys.argv[1], 'rb'))))"
 
 
@@ -198,6 +203,7 @@ def main() -> None:
                 "options": {"host": {"type": "str", "required": True}, "port": {"type": "int", "required": True}},
             },
             "address": {"type": "str", "required": True},
+            "has_peers": {"type": "bool", "required": True},
             "port": {"type": "int", "required": True},
             "names": {"type": "list", "elements": "str", "required": True},
             "packages": {"type": "list", "elements": "str", "required": True},
@@ -216,10 +222,11 @@ def main() -> None:
     now = time.time()
     python = _output(given["python"], "-c", "import sys; print(*sys.version_info[:3], sep='.')")
     configured = _configured(module)
-    listen = listen_address(given["address"])
+    etc = Path(given["config"]).parent
+    is_kept = not given["has_peers"] and is_listened_on(given["address"], etc, Path("/etc/systemd/system"))
+    listen = listen_address(given["address"], _resolve(given["address"]), is_kept=is_kept)
     own_trouble = None if listen == given["address"] else _trouble(given["address"], given["port"], given["timeout_s"])
     packages = _output("dpkg-query", "--show", "--showformat", "${db:Status-Status} ", *given["packages"])
-    etc = Path(given["config"]).parent
     module.exit_json(
         changed=False,
         time_s=now,
@@ -284,12 +291,31 @@ def read_credentials(directory: Path) -> dict[str, str]:
     return found
 
 
-def listen_address(address: str) -> str:
-    """Debian resolves a machine's own name to 127.0.1.1, and behind NAT no interface has the address."""
-    resolved = _resolve(address)
+def is_listened_on(address: str, etc: Path, units: Path) -> bool:
+    """Return True if an installed server is configured to listen on this host name or IPv4 address."""
+    node = _text(etc / "node.toml")
+    if f'\npeer = "{address}:' in node and "\nclient_listen = " not in node:
+        return True
+    if f'\nlisten = "{address}:' in _text(etc / "frontend.toml"):
+        return True
+    return any(f" --listen {address}:" in _text(units / f"raftfs-{name}.service") for name in ("s3", "webdav"))
+
+
+def listen_address(address: str, resolved: list[str], *, is_kept: bool) -> str:
+    """Debian resolves a machine's own name to 127.0.1.1, and behind NAT no interface has the address. Both need a
+    wildcard. A server stays private if the address says so, or if it is private already (``is_kept``)."""
+    if _means_loopback(address) or (is_kept and any(map(_means_loopback, resolved))):
+        return address
     if resolved and all(_is_external_interface(one) for one in resolved):
         return address
     return "::" if resolved and all(":" in one for one in resolved) else "0.0.0.0"
+
+
+def _means_loopback(address: str) -> bool:
+    try:
+        return ipaddress.ip_address(address).is_loopback
+    except ValueError:
+        return not _LOOPBACK_LABELS.isdisjoint(address.lower().split("."))
 
 
 def _is_external_interface(address: str) -> bool:

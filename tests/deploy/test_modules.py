@@ -19,10 +19,35 @@ def module(name):
 
 
 @pytest.mark.parametrize(
-    ("address", "listen"), [("127.0.1.1", "0.0.0.0"), ("203.0.113.9", "0.0.0.0"), ("2001:db8::9", "::")]
+    ("address", "resolved", "is_kept", "listen"),
+    [
+        ("n1.example.org", "127.0.1.1", False, "0.0.0.0"),
+        ("n1.example.org", "127.0.1.1", True, "n1.example.org"),
+        ("203.0.113.9", "203.0.113.9", True, "0.0.0.0"),
+        ("2001:db8::9", "2001:db8::9", False, "::"),
+        ("127.0.0.1", "127.0.0.1", False, "127.0.0.1"),
+        ("127.0.1.1", "127.0.1.1", False, "127.0.1.1"),
+        ("::1", "::1", False, "::1"),
+        ("localhost", "127.0.0.1", False, "localhost"),
+    ],
 )
-def test_loopback_or_foreign_address_is_not_listened_on(address, listen):
-    assert module("look")["listen_address"](address) == listen
+def test_only_an_address_for_other_hosts_becomes_a_wildcard(address, resolved, is_kept, listen):
+    assert module("look")["listen_address"](address, [resolved], is_kept=is_kept) == listen
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "expected"),
+    [
+        ("node.toml", CONFIG, True),
+        ("node.toml", f'client_listen = "0.0.0.0:2"\n{CONFIG}', False),
+        ("frontend.toml", 'listen = "a:7400"', True),
+        ("raftfs-webdav.service", "ExecStart=raftfs webdav run --listen a:7420", True),
+        ("raftfs-s3.service", "ExecStart=raftfs s3 run --listen 0.0.0.0:7410", False),
+    ],
+)
+def test_listen_address_of_an_installed_server_is_recognized(tmp_path, name, text, expected):
+    (tmp_path / name).write_text(f"# Ansible managed\n{text}")
+    assert module("look")["is_listened_on"]("a", tmp_path, tmp_path) is expected
 
 
 @pytest.mark.parametrize("fault", [None, "command", "library", "interpreter"])

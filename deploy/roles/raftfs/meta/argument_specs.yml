@@ -28,7 +28,8 @@ argument_specs:
         default: ""
         description: >-
           IP address that the servers on this host listen on. If empty, they listen on raftfs_address, or on all
-          interfaces if that resolves to loopback or belongs to a NAT gateway.
+          interfaces if that belongs to a NAT gateway or is a host name that resolves to loopback. With localhost or a
+          loopback IP address, they stay private, as do servers that already listen on such a host name.
       raftfs_client_port:
         type: int
         default: 7401

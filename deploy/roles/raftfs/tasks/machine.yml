@@ -9,6 +9,7 @@
 - name: Gather host facts and test connectivity to the members
   ansible.legacy.raftfs_look:
     address: "{{ raftfs_address }}"
+    has_peers: "{{ 'raftfs_nodes' in group_names and groups['raftfs_nodes'] | length > 1 }}"
     port: "{{ raftfs_client_port }}"
     names: "{{ raftfs_members | map(attribute='address') | list + raftfs_client_sources | raftfs_no_networks }}"
     packages: "{{ raftfs_packages_here }}"
@@ -54,7 +55,7 @@
 - name: Require a choice of the interface for servers without access control
   ansible.builtin.fail:
     msg: >-
-      On {{ inventory_hostname }}, {{ raftfs_address }} is a loopback address or belongs to no interface. Without TLS and
+      On {{ inventory_hostname }}, {{ raftfs_address }} resolves to loopback or belongs to no interface. Without TLS and
       access control, the servers do not listen on all interfaces by default. Set raftfs_listen.
   when:
     - raftfs_insecure | bool and raftfs_listen == '' and raftfs_seen.listen != raftfs_address
