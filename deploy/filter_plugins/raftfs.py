@@ -119,15 +119,27 @@ def stopped(service: tuple[str, str], host: str) -> str:
     return f"{name} on {host} is {state}. See `journalctl -u {name}` on the host; run site.yml to start it."
 
 
-def scrape_targets(hosts: Iterable[str], hostvars: Mapping[str, Any], server: str, port: int) -> list[str]:
+def scrape_targets(
+    hosts: Iterable[str], hostvars: Mapping[str, Any], server: str, port: int, scraper: str, listens: Mapping[str, str]
+) -> list[str]:
     """Return ``host:port`` of the hosts' ``server`` (frontend, s3 or webdav), in the form that Prometheus takes.
-    ``port``: for hosts without one of their own."""
+    ``port``: for hosts without one of their own. A server on loopback is a target only on the host ``scraper``.
+    ``listens``: the listen addresses that the inventory sets, by host."""
     found = []
     for host in hosts:
         values = hostvars[host]
         address = str(values.get("raftfs_address") or values.get("ansible_host") or host)
+        listen = str(listens.get(host) or address)
+        if _is_loopback(listen):
+            if host != scraper:
+                continue
+            address = listen
         found.append(join_address(address, int(values.get(f"raftfs_{server}_port") or port)))
     return found
+
+
+def _is_loopback(address: str) -> bool:
+    return address.startswith("127.") or address in ("localhost", "::1")
 
 
 def join_address(host: str, port: int) -> str:
@@ -182,7 +194,7 @@ def inventory_problems(found: list[dict[str, Any]], even_allowed: bool = False) 
             )
         if member["client_port"] == member["peer_port"]:
             problems.append(f"{member['host']}: client port and peer port are both {member['peer_port']}")
-        if member["address"].startswith("127.") or member["address"] in ("localhost", "::1"):
+        if _is_loopback(member["address"]):
             problems.append(f"{member['host']}: other hosts cannot reach {member['address']}; set raftfs_address")
     if len(found) % 2 == 0 and not even_allowed:
         problems.append(

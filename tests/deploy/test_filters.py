@@ -148,7 +148,15 @@ def test_toml_strings_are_quoted() -> None:
 
 def test_prometheus_scrapes_frontends_at_their_own_addresses() -> None:
     hosts = {"f1": {"ansible_host": "192.0.2.21"}, "f2": {"raftfs_address": "2001:db8::1", "raftfs_frontend_port": 80}}
-    assert filters.scrape_targets(hosts, hosts, "frontend", 7400) == ["192.0.2.21:7400", "[2001:db8::1]:80"]
+    found = filters.scrape_targets(hosts, hosts, "frontend", 7400, "monitor", {})
+    assert found == ["192.0.2.21:7400", "[2001:db8::1]:80"]
+
+
+@pytest.mark.parametrize(("address", "listen"), [("127.0.0.1", ""), ("192.0.2.21", "127.0.0.1")])
+def test_private_gateway_is_scraped_only_from_its_own_host(address: str, listen: str) -> None:
+    hosts = {"f1": {"raftfs_address": address}}
+    assert filters.scrape_targets(hosts, hosts, "s3", 7410, "f1", {"f1": listen}) == ["127.0.0.1:7410"]
+    assert filters.scrape_targets(hosts, hosts, "s3", 7410, "monitor", {"f1": listen}) == []
 
 
 MOUNT_ARGUMENTS = [

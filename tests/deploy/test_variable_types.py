@@ -323,3 +323,12 @@ def test_identity_providers_reach_the_node_and_their_secrets_no_output(tmp_path:
     assert [first["client_secret_file"], first["ca"], second["keys_file"]] == [
         f"/run/credentials/raftfs-node.service/{name}" for name in loaded
     ]
+
+
+@pytest.mark.cluster
+def test_private_gateway_is_scraped_on_loopback(tmp_path: Path) -> None:
+    template = {"src": str(ROLES / "raftfs/templates/raftfs-scrape.yml.j2"), "dest": str(tmp_path / "scrape.yml")}
+    hosts = {"n1": {"raftfs_s3_listen": "127.0.0.1"}}
+    output = play(tmp_path, hosts, [{"ansible.builtin.template": template}], gateways=["n1"])
+    assert "failed=0" in output, output
+    assert '["127.0.0.1:7410"]' in (tmp_path / "scrape.yml").read_text()

@@ -86,8 +86,15 @@ raftfs_provider_copies: "{{ raftfs_providers | raftfs_provider_copies }}"
 raftfs_provider_files: "{{ raftfs_provider_secrets | sort | map('regex_replace', '^(.+)$', 'provider-\\1.secret') | list
   + raftfs_provider_copies | list }}"
 
-raftfs_s3_bind: "{{ raftfs_s3_listen | raftfs_join_address(raftfs_s3_port) }}"
-raftfs_webdav_bind: "{{ raftfs_webdav_listen | raftfs_join_address(raftfs_webdav_port) }}"
+# The address that each server without data listens on, and those of this host's servers that are not wildcards.
+raftfs_listen_by_service:
+  frontend: "{{ raftfs_frontend_listen | default('') or raftfs_bind }}"
+  s3: "{{ raftfs_s3_listen or raftfs_bind }}"
+  webdav: "{{ raftfs_webdav_listen or raftfs_bind }}"
+raftfs_service_addresses: "{{ raftfs_services | map('replace', 'raftfs-', '') | select('in', raftfs_listen_by_service)
+  | map('extract', raftfs_listen_by_service) | reject('in', ['0.0.0.0', '::']) | list }}"
+raftfs_s3_bind: "{{ raftfs_listen_by_service.s3 | raftfs_join_address(raftfs_s3_port) }}"
+raftfs_webdav_bind: "{{ raftfs_listen_by_service.webdav | raftfs_join_address(raftfs_webdav_port) }}"
 
 # The arguments of the command that mounts the store. The last two are the source and the mount point.
 raftfs_mount_words: "{{ ['mount', '--foreground', '-o', (raftfs_mount_files + raftfs_mount_options) | join(',') or 'defaults',

@@ -1,2 +1,2 @@
 ---
-raftfs_frontend_bind: "{{ (raftfs_frontend_listen or raftfs_bind) | raftfs_join_address(raftfs_frontend_port) }}"
+raftfs_frontend_bind: "{{ raftfs_listen_by_service.frontend | raftfs_join_address(raftfs_frontend_port) }}"

@@ -16,7 +16,7 @@ raftfs_tls_parts: >-
   + ([{'file': 'mount', 'name': 'mount-' ~ inventory_hostname}]
      if inventory_hostname in groups['raftfs_clients'] | default([]) else []) }}
 # A member that is about to move still serves at the address in its present configuration.
-raftfs_tls_names: "{{ ([raftfs_address, inventory_hostname, raftfs_local_address] + raftfs_tls_hosts
+raftfs_tls_names: "{{ ([raftfs_address, inventory_hostname, raftfs_local_address] + raftfs_service_addresses + raftfs_tls_hosts
   + raftfs_seen.configured.urls | default([]) | map('urlsplit', 'hostname') | reject('equalto', raftfs_address | lower) | list)
   | map('raftfs_host_name') | unique }}"
 
