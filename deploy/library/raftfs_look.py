@@ -93,6 +93,14 @@ options:
     description: Where a node's data lie.
     type: path
     required: true
+  data_mount:
+    description: The mount point of the node's data disk; empty if there is none.
+    type: str
+    required: true
+  backup_dir:
+    description: The directory of the backups.
+    type: path
+    required: true
 author:
   - raftfs
 """
@@ -181,6 +189,14 @@ data:
   type: list
   elements: str
   returned: always
+hidden:
+  description: The directory to hide from the services that need no node data; empty if they cannot run without it.
+  type: str
+  returned: always
+hidden_from_backup:
+  description: The same for the backup service, which may use other directories of the data disk.
+  type: str
+  returned: always
 disk_bytes:
   description: Size of the file system that holds the data directory, or that will hold it.
   type: int
@@ -215,6 +231,8 @@ def main() -> None:
             "python": {"type": "path", "required": True},
             "config": {"type": "path", "required": True},
             "data_dir": {"type": "path", "required": True},
+            "data_mount": {"type": "str", "required": True},
+            "backup_dir": {"type": "path", "required": True},
         },
         supports_check_mode=True,
     )
@@ -227,6 +245,7 @@ def main() -> None:
     listen = listen_address(given["address"], _resolve(given["address"]), is_kept=is_kept)
     own_trouble = None if listen == given["address"] else _trouble(given["address"], given["port"], given["timeout_s"])
     packages = _output("dpkg-query", "--show", "--showformat", "${db:Status-Status} ", *given["packages"])
+    needed = [given["root"], given["python"], given["tls_dir"], "/tmp", "/var/tmp"]
     module.exit_json(
         changed=False,
         time_s=now,
@@ -243,9 +262,21 @@ def main() -> None:
         configured=configured,
         identity=json.loads(_text(os.path.join(configured.get("data_dir", given["data_dir"]), "node.json")) or "{}"),
         data=sorted(os.listdir(given["data_dir"])) if os.path.isdir(given["data_dir"]) else [],
+        # A disk that is mounted late would cover a hidden directory below its mount point.
+        hidden=first_unneeded([given["data_mount"], given["data_dir"]], needed),
+        hidden_from_backup=first_unneeded([given["data_dir"]], [*needed, given["backup_dir"]]),
         disk_bytes=_disk_bytes(given["data_dir"]),
         **_system(),
     )
+
+
+def first_unneeded(directories: list[str], needed: list[str]) -> str:
+    """Return the first directory that contains none of the ``needed`` paths, or "" if there is none."""
+    paths = [*map(Path, needed), *(Path(path).resolve() for path in needed)]
+    for directory in filter(None, directories):
+        if not any(path.is_relative_to(Path(directory).resolve()) for path in paths):
+            return directory
+    return ""
 
 
 def _disk_bytes(path: str) -> int:

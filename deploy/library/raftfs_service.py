@@ -17,6 +17,7 @@ import json
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -101,6 +102,21 @@ def _replace(path: Path, text: str) -> None:
     temporary.replace(path)
 
 
+def _sees_hidden_directory(module: AnsibleModule, unit: str) -> bool:
+    """A directory that was deleted and created again, as for a replaced member, is hidden only after a restart."""
+    output = module.run_command(["systemctl", "show", "--property=MainPID,InaccessiblePaths", unit], check_rc=True)[1]
+    properties = dict(line.split("=", 1) for line in output.splitlines())
+    process = f"/proc/{properties['MainPID']}"
+    for entry in properties.get("InaccessiblePaths", "").split():
+        path = os.path.realpath(entry.lstrip("-+"))
+        # Some containers allow neither a sandbox nor a look into it. A restart would not help there.
+        with suppress(FileNotFoundError, PermissionError):
+            has_sandbox = not os.path.samefile(f"{process}/ns/mnt", "/proc/1/ns/mnt")
+            if has_sandbox and os.path.samefile(f"{process}/root{path}", path):
+                return True
+    return False
+
+
 def main() -> None:
     module = AnsibleModule(
         argument_spec={
@@ -119,6 +135,7 @@ def main() -> None:
         unit = f"raftfs-{given['name']}"
         is_running = module.run_command(["systemctl", "is-active", unit])[0] == 0
         has_to_start = not is_running or given["is_changed"] or inputs.have_changed(given["planned"])
+        has_to_start = has_to_start or _sees_hidden_directory(module, unit)
         if not has_to_start and not module.check_mode:
             inputs.discard_saved()
         result = {"is_running": is_running, "has_to_start": has_to_start}

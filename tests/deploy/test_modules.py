@@ -118,3 +118,13 @@ def test_rollback_after_an_interrupted_run_restores_the_configuration_that_ran(t
     inputs.restore()
     assert (config.read_text(), config.stat().st_mode & 0o777) == (CONFIG, 0o640)
     assert not inputs.have_changed({})
+
+
+@pytest.mark.parametrize(
+    ("needed", "hidden"), [("disk2", "disk"), ("disk/opt", "disk/data"), ("link", "disk/data"), ("disk/data/opt", "")]
+)
+def test_directory_that_a_service_needs_is_not_hidden(tmp_path, needed, hidden):
+    (tmp_path / "link").symlink_to("disk/opt")
+    directories = ["", f"{tmp_path}/disk", f"{tmp_path}/disk/data"]
+    found = module("look")["first_unneeded"](directories, [f"{tmp_path}/{needed}"])
+    assert found.removeprefix(f"{tmp_path}/") == hidden

@@ -241,6 +241,14 @@ def test_workers_and_local_reads_reach_their_own_service(made: dict[str, dict[st
 
 
 @pytest.mark.cluster
+@pytest.mark.parametrize("service", ["frontend", "s3", "webdav", "replicator", "backup"])
+def test_node_data_is_hidden_except_for_local_reads(made: dict[str, dict[str, str]], service: str) -> None:
+    line = "\nInaccessiblePaths=-/var/lib/raftfs\n"
+    assert line in made["off"][f"raftfs-{service}.service.j2"]
+    assert (line in made["on"][f"raftfs-{service}.service.j2"]) == (service != "s3")
+
+
+@pytest.mark.cluster
 def test_prometheus_scrapes_the_gateways(made: dict[str, dict[str, str]]) -> None:
     nodes, gateways = yaml.safe_load(made["off"]["raftfs-scrape.yml.j2"])["scrape_configs"]
     assert "params" not in nodes

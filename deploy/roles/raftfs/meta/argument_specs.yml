@@ -87,8 +87,8 @@ argument_specs:
         type: str
         default: ""
         description: >-
-          Mount point of the data disk. The node does not start until the disk is mounted. If empty, this is not
-          checked.
+          Mount point of the data disk. The node does not start until the disk is mounted, and frontends, gateways and
+          replicators on its host cannot open the disk. If empty, the mount is not checked.
       raftfs_insecure:
         type: bool
         default: false

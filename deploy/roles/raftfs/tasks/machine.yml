@@ -21,6 +21,8 @@
     python: "{{ raftfs_python }}"
     config: "{{ raftfs_etc }}/node.toml"
     data_dir: "{{ raftfs_data_dir }}"
+    data_mount: "{{ raftfs_data_mount if 'raftfs_nodes' in group_names else '' }}"
+    backup_dir: "{{ raftfs_backup_dir }}"
   register: raftfs_seen
   ignore_unreachable: true
   any_errors_fatal: false # or the play would end without the advice below
