@@ -58,28 +58,10 @@
   become: true
   any_errors_fatal: true
   tasks:
-    - name: Check the data disk
+    - name: Check the node
       ansible.builtin.import_role:
         name: raftfs
-        tasks_from: mount
-
-    - name: Gather the current state of the node
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: survey
-
-    - name: Compare the inventory with the cluster
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: expectations
-
-    - name: Validate the node configuration
-      ansible.builtin.import_role:
-        name: raftfs
-        tasks_from: check
-      vars:
-        raftfs_asked_words: [node, check, --config, /dev/stdin]
-        raftfs_asked_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
+        tasks_from: node_ready
 
     - name: Validate the apply file
       ansible.builtin.include_role:
