@@ -5,7 +5,8 @@
 #
 #   ansible-playbook -i inventories/example-3 rolling_upgrade.yml -e raftfs_wheel=/path/of/raftfs-0.5.1-py3-none-any.whl
 #
-# Afterwards put the new raftfs_wheel into the inventory.
+# Afterwards put the new raftfs_wheel into the inventory. A new data format makes the upgrade irreversible once the last
+# member has restarted. Run with --check first: it says whether that applies, and how to postpone it.
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml

@@ -24,6 +24,7 @@
 - name: Determine the membership of this node
   ansible.builtin.set_fact:
     raftfs_has_data: "{{ 'node.json' in raftfs_seen.data }}"
+    raftfs_switches_format: "{{ raftfs_node_settings.auto_switch | default(true) | bool }}"
     raftfs_answer: "{{ raftfs_asked.status | default({}) }}"
     raftfs_role_now: "{{ raftfs_roles[raftfs_me.id] | default('') }}"
     raftfs_has_moved: "{{ raftfs_me.id in raftfs_members | raftfs_moved(raftfs_status) }}"
