@@ -11,7 +11,8 @@
     raftfs_alone: false
 
 - name: Check the hosts
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -36,7 +37,7 @@
         tasks_from: doctor
 
 - name: Check the backups
-  hosts: raftfs_backups:!raftfs_now_silent
+  hosts: "{{ 'raftfs_backups:!raftfs_now_silent' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -48,7 +49,7 @@
         tasks_from: backup_age
 
 - name: Check replication
-  hosts: raftfs_replicators:!raftfs_now_silent
+  hosts: "{{ 'raftfs_replicators:!raftfs_now_silent' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -60,7 +61,8 @@
         tasks_from: sites_doctor
 
 - name: Report problems
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   any_errors_fatal: false

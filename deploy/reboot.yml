@@ -60,7 +60,8 @@
       when: raftfs_turn == 'leader'
 
 - name: Reboot the other hosts, one at a time
-  hosts: raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_nodes
+  hosts: "{{ 'raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:!raftfs_nodes' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -37,7 +37,7 @@
     raftfs_expects: remove
 
 - name: Remove the members from the cluster
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

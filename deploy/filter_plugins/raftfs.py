@@ -59,6 +59,14 @@ def ids(hosts: Iterable[str], hostvars: Mapping[str, Any]) -> list[str]:
     return [str(hostvars[host].get("raftfs_id") or host) for host in hosts]
 
 
+def existing(pattern: str, groups: Mapping[str, Any]) -> str:
+    """Return a host pattern without the groups that the inventory lacks, about each of which Ansible would warn."""
+    terms = [term for term in map(str.strip, pattern.split(":")) if term.removeprefix("!") in groups]
+    if all(term.startswith("!") for term in terms):
+        return "!all"  # exclusions alone would select all other hosts
+    return ":".join(terms)
+
+
 def targets(found: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Return both ports of all members, in the form that ``raftfs_look`` takes."""
     return [{"host": one["address"], "port": one[port]} for one in found for port in ("peer_port", "client_port")]
@@ -462,6 +470,7 @@ class FilterModule:
     def filters(self) -> dict[str, Callable[..., Any]]:
         return {
             "raftfs_apply_problems": apply_problems,
+            "raftfs_existing": existing,
             "raftfs_file_sha256": file_sha256,
             "raftfs_host_problems": host_problems,
             "raftfs_join_address": join_address,

@@ -2,7 +2,8 @@
 # One step in the replacement of the CA, on the controller, on the machines and in the running processes. raftfs_tls_step:
 # trust, issue or drop.
 - name: Install the certificates on the hosts
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:raftfs_prometheus' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

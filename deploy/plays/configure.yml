@@ -1,7 +1,8 @@
 ---
 # Installs and configures everything, but starts and restarts no server.
 - name: Set up certificates
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -13,7 +14,8 @@
       when: not raftfs_insecure | default(false) | bool
 
 - name: Install raftfs on all hosts
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -25,7 +27,7 @@
         tasks_from: install
 
 - name: Configure the nodes
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -37,7 +39,7 @@
         tasks_from: configure
 
 - name: Configure the frontends
-  hosts: raftfs_frontends:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_frontends:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -46,7 +48,7 @@
     - role: raftfs_frontend
 
 - name: Configure the S3 gateways
-  hosts: raftfs_s3:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_s3:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -60,7 +62,7 @@
         raftfs_unit: raftfs-s3
 
 - name: Configure the WebDAV gateways
-  hosts: raftfs_webdav:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_webdav:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -74,7 +76,7 @@
         raftfs_unit: raftfs-webdav
 
 - name: Configure the mounts
-  hosts: raftfs_clients:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_clients:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -88,7 +90,7 @@
         raftfs_unit: raftfs-mount
 
 - name: Configure backups
-  hosts: raftfs_backups:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_backups:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -100,7 +102,7 @@
         tasks_from: backup
 
 - name: Configure the replicators
-  hosts: raftfs_replicators:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_replicators:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -3,7 +3,7 @@
 # empty node starts, and the next machine follows when this node votes. raftfs_command_word: add or replace. A new
 # witness, which is in the group raftfs_now_joining_last instead, needs the data nodes to be members already.
 - name: Join new nodes, one at a time
-  hosts: raftfs_now_joining:raftfs_now_joining_last
+  hosts: "{{ 'raftfs_now_joining:raftfs_now_joining_last' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -1,7 +1,7 @@
 ---
 # Each mount is handled by itself: if programs are using one, it stays as it is, and the others continue.
 - name: Update the mounts
-  hosts: raftfs_clients:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_clients:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -1,7 +1,7 @@
 ---
 # The last play of a playbook that restarts members. It fails if one still runs with its old settings.
 - name: Check that all changes are in effect
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

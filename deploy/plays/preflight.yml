@@ -2,7 +2,8 @@
 # Checks the inventory and the machines before anything is changed. raftfs_expects: the purpose of the playbook (site,
 # upgrade, rotate, reboot, add, replace, remove or move), which decides what state of the machines is allowed.
 - name: Validate the inventory
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -19,7 +20,7 @@
         tasks_from: machine
 
 - name: Check the Prometheus hosts
-  hosts: raftfs_prometheus
+  hosts: "{{ 'raftfs_prometheus' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -31,7 +32,8 @@
         tasks_from: prometheus_ready
 
 - name: Check the secrets
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -52,7 +54,7 @@
       when: not raftfs_insecure | default(false) | bool and raftfs_expects != 'reboot'
 
 - name: Check the nodes
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -70,7 +72,7 @@
       when: raftfs_expects == 'site' and raftfs_apply_file != ''
 
 - name: Check the frontends
-  hosts: raftfs_frontends:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_frontends:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   any_errors_fatal: true
@@ -81,7 +83,7 @@
         tasks_from: check
 
 - name: Check the S3 and WebDAV gateways
-  hosts: raftfs_s3:raftfs_webdav:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_s3:raftfs_webdav:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   any_errors_fatal: true
@@ -97,7 +99,7 @@
         loop_var: word
 
 - name: Check the backup hosts
-  hosts: raftfs_backups:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_backups:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -117,7 +119,7 @@
         tasks_from: backup_time
 
 - name: Check the replicators
-  hosts: raftfs_replicators:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_replicators:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   any_errors_fatal: true

@@ -1,7 +1,7 @@
 ---
 # For a Prometheus of yours, which is neither installed nor configured here.
 - name: Configure Prometheus
-  hosts: raftfs_prometheus
+  hosts: "{{ 'raftfs_prometheus' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -1,7 +1,7 @@
 ---
 # Puts one host into the group raftfs_now_changing: the first replicator that --limit leaves.
 - name: Select a replicator host
-  hosts: raftfs_nodes:raftfs_replicators
+  hosts: "{{ 'raftfs_nodes:raftfs_replicators' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   any_errors_fatal: true

@@ -3,7 +3,7 @@
 # last, then the frontends, the gateways and the replicators. Members that do not serve start first and together, as a
 # new cluster and one without a quorum need. raftfs_sets_witness: true to apply the hosts' choice of a witness, too.
 - name: Start the members that do not serve
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -21,7 +21,7 @@
       when: raftfs_turn == 'down' and not ansible_check_mode
 
 - name: Restart the followers, one at a time
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -35,7 +35,7 @@
       when: raftfs_turn == 'follower' and not ansible_check_mode
 
 - name: Restart the leader last
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -49,7 +49,7 @@
       when: raftfs_turn == 'leader' and not ansible_check_mode
 
 - name: Finish the configuration of the nodes
-  hosts: raftfs_nodes:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -61,7 +61,7 @@
         tasks_from: restarted
 
 - name: Restart the frontends, one at a time
-  hosts: raftfs_frontends:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_frontends:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -74,7 +74,8 @@
         tasks_from: roll
 
 - name: Grant permissions to the services that use the cluster
-  hosts: raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_nodes:raftfs_frontends:raftfs_s3:raftfs_webdav:raftfs_clients:raftfs_backups:
+    raftfs_replicators:raftfs_prometheus:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -86,7 +87,7 @@
         tasks_from: register
 
 - name: Restart the S3 gateways, one at a time
-  hosts: raftfs_s3:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_s3:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -102,7 +103,7 @@
         raftfs_service_port: "{{ raftfs_s3_port }}"
 
 - name: Restart the WebDAV gateways, one at a time
-  hosts: raftfs_webdav:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_webdav:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -119,7 +120,7 @@
         raftfs_service_ready: /?readyz
 
 - name: Restart the replicators, one at a time
-  hosts: raftfs_replicators:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_replicators:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true
@@ -134,7 +135,7 @@
         raftfs_service: replicator
 
 - name: Update the backup hosts
-  hosts: raftfs_backups:!raftfs_now_leaving
+  hosts: "{{ 'raftfs_backups:!raftfs_now_leaving' | raftfs_existing(groups) }}"
   strategy: linear
   gather_facts: false
   become: true

@@ -342,3 +342,10 @@ def test_mistakes_in_identity_providers_are_named_without_the_secret(
     problems = filters.provider_problems([{"name": "company", **keys}], secrets, insecure)
     assert [expected in problem for problem in problems] == ([] if expected is None else [True])
     assert "hidden" not in str(problems)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "expected"), [("a:x: b:!y", "a:b"), ("a:!b", "a:!b"), ("x:!b", "!all"), ("x", "!all")]
+)
+def test_pattern_without_missing_groups_selects_no_further_hosts(pattern: str, expected: str) -> None:
+    assert filters.existing(pattern, {"a": ["n1"], "b": []}) == expected
