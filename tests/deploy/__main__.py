@@ -68,6 +68,8 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
     built = building.result()
     if any(step.name == "debian" for step in steps):
         next_debian.download(folder / next_debian.SUITE, built)
+    if any(step.name == "previous" for step in steps):
+        wheels.build_previous(folder / wheels.PREVIOUS_SOURCE)
     fleet = Fleet(ALL)
     try:
         with fleet.network.enter_hub_namespace():

@@ -14,11 +14,13 @@ import raftfs
 from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import base_system
 from tests.support.next_release import NEXT_EDITS, SourceEdit, build_release
+from tests.support.releases import PREVIOUS, extract_files, has_release
 from tests.support.repository import ROOT
 
 FIRST_VERSION: Final = raftfs.__version__
 BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
+PREVIOUS_SOURCE: Final = "previous-release"
 _CONSTRAINTS: Final = f"--constraint={ROOT}/deploy/roles/raftfs/files/constraints.txt"
 _BUILD_S_MAX: Final = 600.0
 
@@ -62,6 +64,14 @@ def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
         bad=_build_derived(folder / "bad", BAD_VERSION, BAD_EDITS),
         wheelhouse=wheelhouse,
     )
+
+
+def build_previous(source: Path) -> None:
+    """Extract the previous release into ``source``, and build its wheelhouse in ``deploy/wheels``."""
+    if not has_release(PREVIOUS):
+        raise CannotRun("the history of this clone lacks the previous release: git fetch --unshallow")
+    extract_files(PREVIOUS, source)
+    _build_wheel(source, source / "deploy/wheels", f"--constraint={source}/deploy/roles/raftfs/files/constraints.txt")
 
 
 def download_for(python: str, built: Wheels, folder: Path) -> None:

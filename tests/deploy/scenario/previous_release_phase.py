@@ -1,0 +1,188 @@
+"""A phase of the deploy test: a separate cluster that the previous release's own playbooks have installed.
+
+One machine is the only member, with a frontend, an S3 gateway and backups. The other has a private WebDAV gateway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+from typing import Any, Final
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from tests.deploy.harness import wheels
+from tests.deploy.harness.controller import DEPLOY, AnsibleController, PlaybookResult
+from tests.deploy.harness.fleet import DATA
+from tests.deploy.harness.managed_cluster import ManagedCluster
+from tests.deploy.scenario import checks
+from tests.deploy.scenario.backup_phases import expect_output
+from tests.deploy.scenario.runner import CheckFailed, Scenario
+from tests.support.releases import PREVIOUS
+
+_MEMBER: Final = "p1"
+_APPLICATION: Final = "p2"
+_HOSTS_BY_GROUP: Final = {
+    "raftfs_nodes": _MEMBER,
+    "raftfs_frontends": _MEMBER,
+    "raftfs_s3": _MEMBER,
+    "raftfs_backups": _MEMBER,
+    "raftfs_webdav": _APPLICATION,
+}
+_DATA_DIR: Final = f"{DATA}/node"
+_INSTALLED: Final = f"/etc/raftfs /etc/systemd/system/raftfs-* /opt/raftfs /var/backups/raftfs {_DATA_DIR}"
+_HAS_NEW_FORMAT: Final = FORMAT_VERSION > PREVIOUS
+
+
+async def upgrade_from_previous_release(trial: Scenario) -> None:
+    """The manual's upgrade keeps the data, opens no address or file to anyone new, and says when it is irreversible."""
+    await asyncio.to_thread(trial.fleet.boot, [_MEMBER, _APPLICATION])
+    upgrade = _Upgrade(trial)
+    previous_wheel = await upgrade.install_previous()
+    await upgrade.upgrade_with_postponed_switch()
+    await upgrade.use_roles_alone()
+    await upgrade.complete_switch()
+    if _HAS_NEW_FORMAT:
+        await upgrade.attempt_downgrade(previous_wheel)
+    await upgrade.check_sandbox()
+    for name in (_MEMBER, _APPLICATION):  # no later phase uses these machines, and CPU is scarce
+        await asyncio.to_thread(trial.fleet.machines[name].cut_power)
+
+
+class _Upgrade:
+    """The steps of the phase, in order."""
+
+    def __init__(self, trial: Scenario) -> None:
+        self._trial = trial
+        self._folder = trial.folder / "previous"
+        self._site = ManagedCluster(trial.fleet, trial.wheels, self._folder, "previous", members=[_MEMBER])
+        self._site.assign(_APPLICATION, _APPLICATION)
+        self._site.variables["raftfs_data_dir"] = _DATA_DIR
+        self._site.variables |= {f"raftfs_{server}_workers": 1 for server in ("frontend", "s3", "webdav")}
+        self._hosts = {name: {"ansible_host": self._site.machine(name).address} for name in (_MEMBER, _APPLICATION)}
+        self._hosts[_APPLICATION]["raftfs_address"] = "127.0.0.1"
+        self._controllers: dict[Path, AnsibleController] = {}
+
+    async def install_previous(self) -> Path:
+        source = self._trial.folder / wheels.PREVIOUS_SOURCE
+        (wheel,) = source.glob("deploy/wheels/raftfs-*.whl")
+        release = {"raftfs_wheel": str(wheel), "raftfs_wheelhouse": str(wheel.parent)}
+        await self._play("site.yml", project=source / "deploy", **release)
+        async with self._site.connect() as client:
+            await client.write("/file", b"from the previous release")
+        return wheel
+
+    async def upgrade_with_postponed_switch(self) -> None:
+        listeners = await self._listeners()
+        permissions = await self._permissions()
+        dry_run = await self._play("rolling_upgrade.yml", "--check")
+        expect_output(dry_run, "IRREVERSIBLE" if _HAS_NEW_FORMAT else "keeps data format")
+        self._site.variables["raftfs_node_settings"]["auto_switch"] = False
+        result = await self._play("rolling_upgrade.yml")
+        for text in ("IRREVERSIBLE", "Could not match supplied host pattern"):
+            if text in result.output:
+                raise CheckFailed(f"the upgrade printed {text!r}")
+        # The playbooks of 0.5 exposed the private gateway.
+        listeners[_APPLICATION] = {one.replace("0.0.0.0:7420", "127.0.0.1:7420") for one in listeners[_APPLICATION]}
+        if (found := await self._listeners()) != listeners:
+            raise CheckFailed(f"the machines listen on {found}, instead of {listeners}")
+        for path, now in (await self._permissions()).items():
+            if permissions.get(path, now) != now:
+                raise CheckFailed(f"{path} had the permissions {permissions[path]}, and has {now}")
+
+    async def use_roles_alone(self) -> None:
+        """A site's play, whose ansible.cfg names none of the plugins, repairs a file of each role."""
+        project = self._folder / "roles"
+        project.mkdir()
+        (project / "ansible.cfg").write_text(f"[defaults]\nroles_path = {DEPLOY}/roles\npipelining = True\n")
+        files = {"raftfs_tls": "tls/node.key", "raftfs": "node.toml", "raftfs_frontend": "frontend.toml"}
+        for role, file in files.items():
+            play = {"hosts": _MEMBER, "gather_facts": False, "roles": [role]}
+            (project / f"{role}.yml").write_text(json.dumps([play]))
+            await self._site.run(_MEMBER, f"chmod 644 /etc/raftfs/{file}")
+            result = await self._play(f"{role}.yml", project=project)
+            await self._site.run(_MEMBER, f"test $(stat --format=%a /etc/raftfs/{file}) = 640")
+            if result.changed_hosts != {_MEMBER: 1}:
+                raise CheckFailed(f"the role {role} changed more than {file}: {result.changed_hosts}")
+
+    async def complete_switch(self) -> None:
+        """The same run makes the S3 gateway private, and finds a data directory that was created again."""
+        if not await self._has_format(PREVIOUS):
+            raise CheckFailed("the switch of the data format was not postponed")
+        del self._site.variables["raftfs_node_settings"]["auto_switch"]
+        self._hosts[_MEMBER]["raftfs_s3_listen"] = "127.0.0.1"
+        await self._site.run(_APPLICATION, f"rmdir {_DATA_DIR} && mkdir {_DATA_DIR}")
+        await self._site.run(_APPLICATION, f"echo {{}} > {_DATA_DIR}/node.json")
+        result = await self._play("site.yml")
+        if _HAS_NEW_FORMAT:
+            expect_output(result, "IRREVERSIBLE")
+        await self._trial.wait_until("the new data format", lambda: self._has_format(FORMAT_VERSION))
+        await self._fetch("https://127.0.0.1:7410/readyz")
+        if (found := {one for one in (await self._listeners())[_MEMBER] if ":7410" in one}) != {"127.0.0.1:7410"}:
+            raise CheckFailed(f"the S3 gateway listens on {found}")
+        async with self._site.connect() as client:
+            if await client.read("/file") != b"from the previous release":
+                raise CheckFailed("the upgrade changed a file")
+
+    async def attempt_downgrade(self, wheel: Path) -> None:
+        result = await self._play("rolling_upgrade.yml", must_fail=True, raftfs_wheel=str(wheel))
+        checks.expect_rejected(result, "a downgrade after the switch", "a downgrade is impossible")
+
+    async def check_sandbox(self) -> None:
+        """Only the node sees its data, even on a disk that is mounted late. Backups and process metrics work."""
+        site = self._site
+        await site.run(_MEMBER, "systemctl start raftfs-backup")
+        if "process_resident_memory_bytes" not in await self._fetch(f"{site.cluster.urls[_MEMBER]}/metrics"):
+            raise CheckFailed("the node does not report its memory")
+        await site.run(_MEMBER, _in_sandbox("node", f"test -e {_DATA_DIR}/node.json"))
+        await self._expect_data_hidden()
+        await site.run(_MEMBER, "systemctl stop raftfs-node")
+        for name, mount in ((_MEMBER, DATA), (_APPLICATION, _DATA_DIR)):
+            await site.run(name, f"mount -t tmpfs late {mount} && install -D /dev/null {_DATA_DIR}/node.json")
+        await self._expect_data_hidden()
+
+    async def _expect_data_hidden(self) -> None:
+        for name, service in ((_MEMBER, "frontend"), (_MEMBER, "s3"), (_APPLICATION, "webdav")):
+            await self._site.run(name, _in_sandbox(service, f"test ! -e {_DATA_DIR}/node.json"))
+
+    async def _play(
+        self, playbook: str, *options: str, project: Path = DEPLOY, must_fail: bool = False, **extra: Any
+    ) -> PlaybookResult:
+        if project not in self._controllers:
+            logs = self._folder / f"playbooks/{len(self._controllers) + 1}"
+            self._controllers[project] = AnsibleController(self._trial.fleet, logs, project)
+        groups = {group: {name: self._hosts[name]} for group, name in _HOSTS_BY_GROUP.items()}
+        result = await self._controllers[project].play(
+            playbook, groups, self._site.variables, *options, extra=extra, must_fail=must_fail
+        )
+        self._site.trust.refresh()
+        return result
+
+    async def _fetch(self, url: str) -> str:
+        """Request a URL on the member's machine, with the node's certificate."""
+        program = (
+            "import ssl, urllib.request; context = ssl.create_default_context(cafile='ca.crt'); "
+            "context.load_cert_chain('node.crt', 'node.key'); "
+            f"print(urllib.request.urlopen('{url}', context=context).read())"
+        )
+        return await self._site.run(_MEMBER, f'cd /etc/raftfs/tls && python3 -c "{program}"')
+
+    async def _has_format(self, format: int) -> bool:
+        async with self._site.connect() as client:
+            return (await client.admin.cluster.status()).format == format
+
+    async def _listeners(self) -> dict[str, set[str]]:
+        command = "ss --no-header --listening --tcp --numeric | awk '{print $4}'"
+        return {name: set((await self._site.run(name, command)).split()) for name in self._hosts}
+
+    async def _permissions(self) -> dict[str, str]:
+        """Return the mode, owner and group of the installed files, by HOST:PATH."""
+        found = {}
+        for name in self._hosts:
+            command = f"find {_INSTALLED} -maxdepth 2 -printf '{name}:%p %m %u:%g\\n' | grep ."
+            found |= dict(line.split(maxsplit=1) for line in (await self._site.run(name, command)).splitlines())
+        return found
+
+
+def _in_sandbox(service: str, command: str) -> str:
+    return f"nsenter --mount --target $(systemctl show --property=MainPID --value raftfs-{service}) {command}"
