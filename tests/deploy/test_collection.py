@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 import tarfile
@@ -74,6 +75,9 @@ def test_installed_collection_can_be_imported(tmp_path, source):
             assert [name for name in files.getnames() if "confidential" in name] == []
         site.install(archive)
     shutil.rmtree(checkout)
-    (site.inventory / "hosts").write_text("[raftfs_nodes]\nn1\n")
+    collection = site.folder / "collections/ansible_collections/raftfs/cluster"
+    for link in re.findall(r"\]\((.+?)\)", (collection / "README.md").read_text()):
+        assert (collection / link).exists()
+    shutil.copy(collection / "examples/inventory.yml", site.inventory)
     listed = site.run("ansible-playbook", "-i", str(site.inventory), "--list-tasks", "raftfs.cluster.site", *PLAYBOOKS)
     assert "Install the release" in listed
