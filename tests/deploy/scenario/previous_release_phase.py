@@ -45,6 +45,7 @@ async def upgrade_from_previous_release(trial: Scenario) -> None:
     if _HAS_NEW_FORMAT:
         await upgrade.attempt_downgrade(previous_wheel)
     await upgrade.check_sandbox()
+    await upgrade.uninstall()
     for name in (_MEMBER, _APPLICATION):  # no later phase uses these machines, and CPU is scarce
         await asyncio.to_thread(trial.fleet.machines[name].cut_power)
 
@@ -140,6 +141,16 @@ class _Upgrade:
         for name, mount in ((_MEMBER, DATA), (_APPLICATION, _DATA_DIR)):
             await site.run(name, f"mount -t tmpfs late {mount} && install -D /dev/null {_DATA_DIR}/node.json")
         await self._expect_data_hidden()
+
+    async def uninstall(self) -> None:
+        """The manual's procedure leaves the data, but no process, unit or firewall rule."""
+        section = (DEPLOY.parent / "docs/operations/ansible.md").read_text().split("## Uninstalling")[1]
+        script = section.split("```")[1].removeprefix("sh")
+        leftovers = "pgrep -u raftfs; find /etc /opt /usr/local/bin -name '*raftfs*'; nft list tables"
+        for name in self._hosts:
+            await self._site.run(name, f"set -e{script}test -e {_DATA_DIR}/node.json")
+            if found := await self._site.run(name, leftovers):
+                raise CheckFailed(f"after the uninstallation, {name} still has {found}")
 
     async def _expect_data_hidden(self) -> None:
         for name, service in ((_MEMBER, "frontend"), (_MEMBER, "s3"), (_APPLICATION, "webdav")):
