@@ -142,7 +142,8 @@ groups:
           summary: Member {{ $labels.member }} of cluster {{ $labels.cluster }} cannot repair {{ $value }} corrupt small files
           description: >-
             `raftfs cluster fsck` lists the files. Start any members that are down. If no member has an intact replica,
-            restore or delete the files, and delete their old versions with `raftfs history delete`.
+            restore or delete the files, and delete their old versions with `raftfs history delete`. The alert then
+            resolves within 20 minutes.
 
       - alert: RaftfsMemberCloned
         expr: max by (cluster, member) (raftfs_member_cloned) > 0

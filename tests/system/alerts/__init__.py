@@ -1,0 +1,1 @@
+"""Provokes each critical alert on a real cluster, under a real Prometheus."""
