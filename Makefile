@@ -56,7 +56,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help run dev lint docs package constraints bench clean
-.PHONY: test test-changed test-cluster test-clients test-nemesis test-slice test-deep test-deploy test-kubernetes
+.PHONY: test test-changed test-cluster test-clients test-nemesis test-day test-slice test-deep test-deploy test-kubernetes
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 25
@@ -91,6 +91,11 @@ test-nemesis:  ## crashes, pauses and partitions of a cluster with TLS and acces
 	@scripts/packages.sh
 	@$(BIN)/raftfs-nemesis --secure --duration 30 --seed 3 \
 		--faults kill,kill-all,freeze,cut-off-leader,break-connections,kill-frontend
+
+test-day:  ## an ordinary day under Prometheus, in which nothing may happen: 2.5 minutes, and root
+	@$(ENVIRONMENT) test clients
+	@scripts/packages.sh
+	@$(BIN)/python -m tests.system.ordinary_day --minutes 2
 
 test-slice:  ## the slice of the deep tests that CI runs for this commit, or SLICE=N: 5 minutes, and root
 	@$(ENVIRONMENT) test clients conformance deploy docs
@@ -211,9 +216,9 @@ ci-clients:
 ci-cluster: INTEGRATION_STEP := integration-and-slice
 ci-cluster: test-cluster
 
-# A nemesis runs alone, because it also checks that the cluster stays available.
+# A nemesis and the ordinary day run alone, because they also check that the cluster stays available.
 ci-nemesis:
-	@$(MAKE) --no-print-directory --jobs=1 test-nemesis test-slice SLICE=--machine=idle
+	@$(MAKE) --no-print-directory --jobs=1 test-nemesis test-day test-slice SLICE=--machine=idle
 
 install-packages:
 	@scripts/packages.sh

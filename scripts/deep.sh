@@ -13,7 +13,8 @@ searches() { # all tests marked `deep` that no other part runs, with new random 
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
         --ignore tests/copying/replication/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
-        --ignore tests/system/client_faults --ignore tests/docs/test_documents.py "$@"
+        --ignore tests/system/client_faults --ignore tests/system/alerts --ignore tests/system/ordinary_day \
+        --ignore tests/docs/test_documents.py "$@"
 }
 
 run_part() {
@@ -71,6 +72,13 @@ aging() { # a simulated year, and leaks that its verdict must find
     "$bin/python" -m tests.system.aging --days 365 && "$bin/python" -m pytest -m deep tests/system/aging
 }
 
+day() { # an hour in which nothing may happen, and incidents that its verdict must find
+    [ -c /dev/fuse ] || modprobe fuse
+    "$bin/python" -m tests.system.ordinary_day --minutes 60 && "$bin/python" -m pytest -m deep tests/system/ordinary_day
+}
+
+alerts() { "$bin/python" -m pytest -m deep tests/system/alerts; } # each critical alert fires and clears
+
 syncs() { # clients that are killed, lose power or run out of space; the model of the two-way sync
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m tests.system.client_faults --minutes 3 &&
@@ -109,7 +117,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging syncs machines kubernetes packages windows data versions pythons}"; do
+for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging day alerts syncs machines kubernetes packages windows data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         run_part "$name" || failed+=("$name")

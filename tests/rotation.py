@@ -53,6 +53,7 @@ EXCLUDED = {
     "tests/server/service/directory_settings/test_random_commands.py::test_no_sequence": "it takes longer than a slice",
     "tests/server/state/versioning/test_large_bucket.py": "a million versions take longer than a slice",
     "tests/system/aging/test_verdict.py": "36 simulated days take longer than a slice",
+    "tests/system/ordinary_day/test_verdict.py": "it needs an idle machine",
     "tests/system/simulation/test_simulation.py::test_random_seeds_violate_no_guarantee": "its seeds are never fixed",
 }
 """The deep cases that only ``make test-deep`` runs, and why."""

@@ -1,0 +1,41 @@
+"""Runs a healthy cluster under everyday load, and checks that nothing happens.
+
+Exits with 1 after an election, a lost lease, a client error, early pruning, an alert, a warning in a log, or a finding
+of the doctor. Needs root, FUSE, Prometheus and an otherwise idle machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import signal
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.system.ordinary_day.day import run_day
+from tests.system.ordinary_day.installation import install
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.system.ordinary_day", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=2)
+    minutes = parser.parse_args().minutes
+    if minutes < 1:
+        parser.error("a verdict needs at least one minute")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # to unmount and stop everything
+    folder = Path(tempfile.mkdtemp(prefix="ordinary-day-"))
+    print(f"the logs are in {folder}", flush=True)
+    with install(folder, minutes) as site:
+        incidents = run_day(site, 60 * minutes)
+    for incident in incidents:
+        print(f"INCIDENT: {incident.kind}: {incident.text}")
+    if incidents:
+        return 1
+    print("nothing has happened")
+    shutil.rmtree(folder)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
