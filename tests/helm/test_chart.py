@@ -7,7 +7,6 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import ANY
 from urllib.parse import urlsplit
 
 import pytest
@@ -251,7 +250,8 @@ def test_workers_follow_the_setting_or_the_limits_or_the_requests(rendered: dict
 def test_alerts_are_those_of_the_repository(rendered: dict[str, Objects]) -> None:
     alerts = yaml.safe_load(ALERTS_FILE.read_text())
     (outage,) = (rule for rule in alerts["groups"][0]["rules"] if rule["alert"] == "RaftfsNoNodeAnswers")
-    outage["expr"] = ANY
+    rules = rendered["everything"]["PrometheusRule", "files-raftfs"]["spec"]["groups"][0]["rules"]
+    (outage["expr"],) = (rule["expr"] for rule in rules if rule["alert"] == outage["alert"])  # see the next test
     assert rendered["everything"]["PrometheusRule", "files-raftfs"]["spec"] == alerts
     assert (ROOT / "deploy/helm/raftfs/files/alerts.yml").read_text() == ALERTS_FILE.read_text()
 
