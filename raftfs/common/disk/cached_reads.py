@@ -13,8 +13,7 @@ import logging
 import os
 import threading
 import traceback
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, ParamSpec, TypeVar
 
@@ -24,7 +23,7 @@ _log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_LOADS_PER_RANGE_MAX: Final = 3
+_RANGES_PER_LOAD_MAX: Final = 32
 _INODE_CACHED_S: Final = 60.0  # for this long after a file was opened, opening it again is assumed not to need the disk
 _OPENED_FILES_MAX: Final = 4096
 
@@ -42,11 +41,15 @@ class NotCached(BaseException):
 
     def __init__(self, reads: CachedReads, missing: ByteRange) -> None:
         self.reads = reads
-        self.missing = missing
+        self.missing = [missing]
+        """A caller may add the ranges that it would have read next, which saves repetitions."""
+
+
+_Loaded = Mapping[ByteRange, bytes | None]  # None if the read has failed
 
 
 class _Attempt(threading.local):
-    is_running = False
+    loaded: _Loaded | None = None  # None outside ``if_cached``
 
 
 _attempt: Final = _Attempt()
@@ -55,12 +58,7 @@ _attempt: Final = _Attempt()
 def if_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function, but raise NotCached where it would wait for the disk. That also ends SQLite's transaction, so
     the caller must leave its own before it reads again."""
-    was_running = _attempt.is_running
-    _attempt.is_running = True
-    try:
-        return function(*args, **kwargs)
-    finally:
-        _attempt.is_running = was_running
+    return _run_attempt(_attempt.loaded or {}, function, *args, **kwargs)
 
 
 async def when_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -70,33 +68,46 @@ async def when_cached(function: Callable[P, T], /, *args: P.args, **kwargs: P.kw
     The function must change nothing before its last read. It is repeated for each missing page, so work that reads
     hundreds of scattered pages belongs in a thread.
     """
-    loaded: list[ByteRange] = []
+    # The bytes are kept, so that each repetition gets further even if the kernel evicts them at once.
+    loaded: dict[ByteRange, bytes | None] = {}
     while True:
         try:
-            return if_cached(function, *args, **kwargs)
+            return _run_attempt(loaded, function, *args, **kwargs)
         except NotCached as miss:
             reads = miss.reads
             missing = miss.missing
-            traceback.clear_frames(miss.__traceback__)  # an unfinished cursor would keep later reads at an old state
-        if loaded.count(missing) == _LOADS_PER_RANGE_MAX:
-            return function(*args, **kwargs)  # the bytes are unreadable, which the ordinary read reports
-        loaded.append(missing)
-        await reads.load(missing)
+        loaded |= await reads.load(missing[:_RANGES_PER_LOAD_MAX])
+
+
+def _run_attempt(loaded: _Loaded, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    outer = _attempt.loaded
+    _attempt.loaded = loaded
+    try:
+        return function(*args, **kwargs)
+    except NotCached as miss:
+        traceback.clear_frames(miss.__traceback__)  # an unfinished cursor would keep later reads at an old state
+        raise
+    finally:
+        _attempt.loaded = outer
 
 
 class CachedReads:
-    """The reads of one event loop. The number of threads behind ``run_in_thread`` limits the disk's queue."""
+    """The reads of the event loop that creates this object. Other threads may share it, to use ``if_cached``. The
+    number of threads behind ``run_in_thread`` limits the disk's queue."""
 
     def __init__(
-        self, run_in_thread: Callable[[Callable[[], None]], Awaitable[None]], clock: Callable[[], float]
+        self, run_in_thread: Callable[[Callable[[], _Loaded]], Awaitable[_Loaded]], clock: Callable[[], float]
     ) -> None:
         self._clock = clock
         self._run_in_thread = run_in_thread
+        self._loop_thread = threading.get_ident()
         self._pending_loads = 0
         self._opened_s: dict[Path, float] = {}
 
     def try_read(self, fd: int, size: int, start: int) -> bytes | None:
-        """Return the bytes if all of them are in the page cache."""
+        """Return the bytes if all of them are in the page cache, or if this thread may wait for them."""
+        if _attempt.loaded is None and threading.get_ident() != self._loop_thread:
+            return portability.read_at(fd, size, start)
         # Even a read that does not wait starts a request to the disk, and does wait if the disk's queue is full.
         if self._pending_loads and not portability.may_be_in_page_cache(fd, size, start):
             return None
@@ -107,37 +118,46 @@ class CachedReads:
         return data if len(data) == size else None
 
     def read_uncached(self, fd: int, missing: ByteRange) -> bytes:
-        """Raise NotCached inside ``if_cached``. Any other caller cannot be repeated, and has to wait."""
-        if _attempt.is_running:
-            raise NotCached(self, missing)
+        """Return what ``when_cached`` has loaded, which may be outdated and needs a checksum, or raise NotCached. A
+        caller outside ``if_cached`` cannot be repeated, and has to wait."""
+        loaded = _attempt.loaded
+        if loaded is not None:
+            if missing not in loaded:
+                raise NotCached(self, missing)
+            if (data := loaded[missing]) is not None:
+                return data
         _log.debug("the event loop waits for the disk", stack_info=True)
         return portability.read_at(fd, missing.size, missing.start)
 
     def require_inode_cached(self, path: Path, size: int, start: int) -> None:
-        """Call this before a file is opened to read a range. Raises NotCached inside ``if_cached``."""
+        """Call this before a file is opened to read a range. Raises NotCached inside ``if_cached`` on the loop."""
+        wanted = ByteRange(path, size, start)
+        if _attempt.loaded is None or wanted in _attempt.loaded or threading.get_ident() != self._loop_thread:
+            return
         opened_s = self._opened_s.get(path)
-        if _attempt.is_running and (opened_s is None or self._clock() - opened_s > _INODE_CACHED_S):
-            raise NotCached(self, ByteRange(path, size, start))
+        if opened_s is None or self._clock() - opened_s > _INODE_CACHED_S:
+            raise NotCached(self, wanted)
 
-    async def load(self, missing: ByteRange) -> None:
+    async def load(self, missing: Sequence[ByteRange]) -> _Loaded:
         self._pending_loads += 1
         try:
-            await self._run_in_thread(lambda: _load(missing))
+            loaded = await self._run_in_thread(lambda: {one: _load(one) for one in missing})
         finally:
             self._pending_loads -= 1
-        if isinstance(missing.file, Path):
-            if len(self._opened_s) >= _OPENED_FILES_MAX:
-                self._opened_s.clear()
-            self._opened_s[missing.file] = self._clock()
+        if len(self._opened_s) >= _OPENED_FILES_MAX:
+            self._opened_s.clear()
+        self._opened_s |= {one.file: self._clock() for one in missing if isinstance(one.file, Path)}
+        return loaded
 
 
-def _load(missing: ByteRange) -> None:
-    with suppress(OSError):  # the read that needs the bytes reports it
+def _load(missing: ByteRange) -> bytes | None:
+    try:
         if isinstance(missing.file, int):
-            portability.read_at(missing.file, missing.size, missing.start)
-            return
+            return portability.read_at(missing.file, missing.size, missing.start)
         fd = portability.open_without_atime(missing.file, os.O_RDONLY)
         try:
-            portability.read_at(fd, missing.size, missing.start)
+            return portability.read_at(fd, missing.size, missing.start)
         finally:
             os.close(fd)
+    except OSError:  # the read that needs the bytes reports it
+        return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeVar
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import CachedReads
@@ -14,6 +14,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader
 
+T = TypeVar("T")
 _REST_TIMES: Final = 200  # the scans take at most this fraction of a core
 
 
@@ -32,10 +33,10 @@ class LoopReads:
         self._context.reader.avoid_disk_waits(reads)
         self._context.buckets.avoid_disk_waits(reads)
 
-    async def _run_loader(self, load: Callable[[], None]) -> None:
+    async def _run_loader(self, load: Callable[[], T]) -> T:
         try:
             async with asyncio.timeout(limits.DISK_READ_S_MAX):
-                await self._loaders.run(load)
+                return await self._loaders.run(load)
         except TimeoutError:
             detail = f"this node's disk did not complete a read within {limits.DISK_READ_S_MAX:g} s"
             raise Unavailable(detail, outcome="unknown", retry_after_s=1.0) from None  # a write may have preceded it

@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import struct
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
@@ -24,7 +24,7 @@ from typing import Final, NamedTuple, TypeVar
 import google_crc32c
 
 from raftfs.common.disk import fsync, portability
-from raftfs.common.disk.cached_reads import ByteRange, CachedReads
+from raftfs.common.disk.cached_reads import ByteRange, CachedReads, NotCached
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.active_format import active_format
@@ -124,7 +124,7 @@ class PackReader:
         self.directory = sidecar_path(database, "-packs")
         self._files: dict[int, tuple[int, Path]] = {}  # pack number → (descriptor, path)
         self.cached_reads: CachedReads | None = None
-        """Set if the thread is the event loop."""
+        """Set if the reader supports ``if_cached``."""
         self._tolerated_errors: list[CorruptContent] | None = None
         self.substitutes: Mapping[int, bytes] = {}
         """The correct bytes by content id, used when the bytes in the pack are corrupt."""
@@ -146,6 +146,20 @@ class PackReader:
                 raise
             self._tolerated_errors.append(corruption)
             return b"" if is_placeholder(stored) else bytes(corruption.length)
+
+    def read_many(self, contents: Sequence[tuple[int, bytes | int]]) -> list[bytes]:
+        """Call ``read`` with each pair. ``when_cached`` then does not start again for each uncached one."""
+        found: list[bytes] = []
+        try:
+            for content, stored in contents:
+                found.append(self.read(content, stored))
+        except NotCached as miss:
+            for _, stored in contents[len(found) + 1 :]:
+                if isinstance(stored, int):
+                    number, offset, length = PackLocation.decode(stored)
+                    miss.missing.append(ByteRange(self.path(number), _CHECKSUM.size + length, offset))
+            raise
+        return found
 
     def read_record(self, content: int, stored: int) -> bytes:
         """Read a content from its pack file and verify its checksum, ignoring substitutes. Raises CorruptContent."""
@@ -180,7 +194,8 @@ class PackReader:
         reads = self.cached_reads
         if reads is None:
             return self._pread(file, size, start)
-        return reads.try_read(file, size, start) or reads.read_uncached(file, ByteRange(path, size, start))
+        data = reads.try_read(file, size, start)
+        return reads.read_uncached(file, ByteRange(path, size, start)) if data is None else data
 
     def missing_content_error(self, content: int, stored: int) -> CorruptContent:
         detail = f"content {content} is missing from {self.directory}, because it was copied from corrupt data"

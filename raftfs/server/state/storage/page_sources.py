@@ -19,13 +19,16 @@ class MemoryPageSource:
         self._missing: ByteRange | None = None
 
     def read(self, fd: int, offset: int, page: int, checksum: int) -> bytes:
-        data = self._reads.try_read(fd, PAGE_BYTES, offset) or self._resident.find(page, checksum)
+        data = self._reads.try_read(fd, PAGE_BYTES, offset)
+        if data is None:
+            data = self._resident.find(page, checksum)
         if data is not None:
             return data
+        missing = ByteRange(fd, PAGE_BYTES, offset)
         try:
-            return self._reads.read_uncached(fd, ByteRange(fd, PAGE_BYTES, offset))
-        except NotCached as miss:
-            self._missing = miss.missing  # SQLite reports only an I/O error
+            return self._reads.read_uncached(fd, missing)
+        except NotCached:
+            self._missing = missing  # SQLite reports only an I/O error
             raise
 
     def raise_if_missed(self) -> None:

@@ -157,7 +157,8 @@ def _read_patches(db: StateConnection, patched: PatchedContent, start: int, stop
         "length) JOIN content ON id = newest ORDER BY id",
         {"series": patched.series, "last": patched.last, "start": start, "stop": stop},
     ).fetchall()  # as in ``read_pieces``
-    return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
+    contents = db.packs.read_many([(content, stored) for _, content, stored in rows])
+    return [Patch(offset, data) for (offset, _, _), data in zip(rows, contents, strict=True)]
 
 
 def _attach_or_apply_patches(pieces: list[ContentPiece], patches: list[Patch]) -> list[ContentPiece]:
