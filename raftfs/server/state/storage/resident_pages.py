@@ -11,18 +11,20 @@ class ResidentPages:
     def __init__(self) -> None:
         self.scanned: dict[int, bytes] = {}
         """The pages as the last scan has read them, by number."""
-        self.committed: dict[int, bytes] = {}
-        """The last version of those that the writer has changed."""
+        self._committed: dict[int, tuple[bytes, ...]] = {}  # the last versions of those that the writer has changed
+
+    def add_version(self, page: int, data: bytes) -> None:
+        """Also keep the previous version, for a transaction that began just before this commit."""
+        self._committed[page] = (data, *self._committed.get(page, ())[:1])
 
     def find(self, page: int, checksum: int) -> bytes | None:
-        for copies in (self.committed, self.scanned):
-            data = copies.get(page)
+        for data in (*self._committed.get(page, ()), self.scanned.get(page)):
             if data is not None and page_checksum(page, data) == checksum:
                 return data
         return None
 
     def replace(self, scanned: dict[int, bytes]) -> None:
         self.scanned = scanned
-        for page in list(self.committed):
+        for page in list(self._committed):
             if page not in scanned:
-                del self.committed[page]
+                del self._committed[page]

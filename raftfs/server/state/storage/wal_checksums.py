@@ -107,7 +107,7 @@ class WalChecksums:
                     raise CorruptData(f"{self._path} is truncated after offset {frame_page_offset(first)}")
                 for page, database_pages, data in _FRAME.iter_unpack(block):
                     if page in self.resident.scanned:
-                        self.resident.committed[page] = data
+                        self.resident.add_version(page, data)
                     frames.append((page, google_crc32c.value(data) ^ page))
                     if database_pages:  # the last frame of a commit
                         self.database_pages = database_pages
