@@ -81,8 +81,6 @@ class StateApplier:
         return results
 
     def commit_deferred(self) -> None:
-        if self.pending_commit is None:
-            return
         try:
             self._state.commit_deferred()
         except Exception as error:

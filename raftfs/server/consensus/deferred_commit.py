@@ -14,6 +14,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from raftfs.common.disk.cached_reads import NotCached
 from raftfs.config import RaftTimes
 from raftfs.server.consensus.interfaces import StateMachineApplier
 from raftfs.server.consensus.log.worker_thread import WorkerThread
@@ -51,7 +52,12 @@ class DeferredCommit:
             self._loop = asyncio.get_running_loop()
             self._loop_thread = threading.get_ident()
             self.due_s = min(self.due_s, started_s + _COMMIT_DELAY_S)
-        results = self._applier.try_apply_deferred(index, term, commands)
+        try:
+            results = self._applier.try_apply_deferred(index, term, commands)
+        except NotCached:
+            self._thread.call(self._applier.commit_deferred)
+            self._suspend()  # the next entries and their commits would probably need the disk too
+            return None
         if self._clock() - started_s > self._slow_call_s:  # it has probably read from a slow disk
             self._suspend()
         return results

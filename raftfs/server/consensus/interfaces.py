@@ -46,10 +46,11 @@ class StateMachineApplier(Protocol):
 
     def try_apply_deferred(self, index: int, term: int, commands: Sequence[bytes]) -> list[Any] | None:
         """Apply the next entry without writing to the disk, and return its results; None if that is not possible.
-        Called on the event loop, while the thread is idle. Raises nothing: the next ``apply`` reports any error."""
+        Called on the event loop, while the thread is idle. Raises only NotCached, after which the thread must call
+        ``commit_deferred``. The next ``apply`` reports any error."""
 
     def commit_deferred(self) -> None:
-        """Commit the deferred entries, or roll them all back. Raises nothing, like ``try_apply_deferred``."""
+        """Commit the deferred entries, or roll them all back. The next ``apply`` reports any error."""
 
     @property
     def needs_maintenance(self) -> bool:

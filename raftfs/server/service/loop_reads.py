@@ -28,10 +28,11 @@ class LoopReads:
         self._scanned_index = -1
         self._next_scan_s = 0.0
 
-    def enable(self) -> None:
+    def enable(self) -> CachedReads:
         reads = CachedReads(self._run_loader, self._context.clock.monotonic)
         self._context.reader.avoid_disk_waits(reads)
         self._context.buckets.avoid_disk_waits(reads)
+        return reads
 
     async def _run_loader(self, load: Callable[[], T]) -> T:
         try:

@@ -75,7 +75,7 @@ async def test_readers_without_a_barrier_see_acknowledged_writes(leader: Leader,
 
     def stat_in_thread(path: str) -> object:
         with closing(Reader(tmp_path / "state.db", before_read=leader.node.wait_for_commit)) as own:
-            return own.stat(path)
+            return own.run_query(stat_path, path)
 
     assert await asyncio.to_thread(stat_in_thread, await leader.put_deferred("thread")) is not None
 

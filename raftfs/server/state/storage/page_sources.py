@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+from traceback import clear_frames
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import ByteRange, CachedReads, NotCached
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
+from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.resident_pages import ResidentPages
 
 
@@ -31,12 +34,18 @@ class MemoryPageSource:
             self._missing = missing  # SQLite reports only an I/O error
             raise
 
-    def raise_if_missed(self) -> None:
-        """Raise NotCached if that is why a query has just failed."""
+    def raise_if_missed(self, error: BaseException) -> None:
+        """Raise NotCached if that is why a query has just failed with ``error``."""
         missing = self._missing
         self._missing = None
         if missing is not None:
+            clear_frames(error.__traceback__)  # ends the query's other cursors
             raise NotCached(self._reads, missing)
+
+
+def can_avoid_disk_waits(db: StateConnection, verifier: PageVerifier) -> bool:
+    """Return True if the file system and this build of Python support a ``MemoryPageSource``."""
+    return bool(db.hooks) and verifier.wal.can_read_without_waiting()
 
 
 class RecordingPageSource:
