@@ -9,9 +9,11 @@ import logging
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+from contextlib import suppress
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import CachedReads, NotCached, if_cached
 from raftfs.common.thread_pool import ThreadPool, to_thread
 from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.service.caller import NODE, context_of
@@ -22,6 +24,8 @@ from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_UNCACHED_LIST_THREADS: Final = 4  # each has a cache of STATE_READER_CACHE_BYTES
 
 
 class WorkerPool:
@@ -110,6 +114,56 @@ class DatabaseReaderThread:
     async def close(self) -> None:
         await asyncio.get_running_loop().run_in_executor(self._pool, self._close_reader)
         await to_thread(self._pool.shutdown)
+
+
+class DatabaseReaderPool:
+    """Several reader threads, for reads that mostly wait for the disk. Each is started when it is first needed."""
+
+    def __init__(self, open_reader: Callable[[], Reader], name: str, threads: int) -> None:
+        self._threads = [DatabaseReaderThread(open_reader, name) for _ in range(threads)]
+        self._idle_threads = asyncio.Semaphore(threads)
+
+    async def call(self, function: Callable[[Reader], T]) -> T:
+        async with self._idle_threads:
+            return await min(self._threads, key=lambda thread: thread.pending_calls).call(function)
+
+    async def close(self) -> None:
+        for thread in self._threads:
+            await thread.close()
+
+
+class ListThread(DatabaseReaderThread):
+    """Runs the long queries of requests one at a time, because they compete for the GIL. A query that meets an uncached
+    page starts again in another thread, so that it does not delay those for cached data."""
+
+    def __init__(self, open_reader: Callable[[], Reader]) -> None:
+        super().__init__(self._open_reader, "raftfs-lists")
+        self._open_ordinary_reader = open_reader
+        self._reads: CachedReads | None = None
+        self._uncached: DatabaseReaderPool | None = None
+
+    def avoid_disk_waits(self, reads: CachedReads) -> None:
+        """Call this before the first query."""
+        self._reads = reads
+        self._uncached = DatabaseReaderPool(self._open_ordinary_reader, "raftfs-uncached-lists", _UNCACHED_LIST_THREADS)
+
+    def _open_reader(self) -> Reader:
+        reader = self._open_ordinary_reader()
+        if self._reads is not None:
+            reader.avoid_disk_waits(self._reads)
+        return reader
+
+    async def call_repeatable(self, function: Callable[[Reader], T]) -> T:
+        """Like ``call``, for a function that changes nothing before its last read."""
+        with suppress(NotCached):
+            return await self.call(functools.partial(if_cached, function))
+        assert self._uncached is not None
+        return await self._uncached.call(function)
+
+    async def close(self) -> None:
+        await super().close()
+        if self._uncached is not None:
+            await self._uncached.close()
 
 
 class BackgroundTasks:

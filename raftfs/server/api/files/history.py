@@ -144,7 +144,7 @@ class HistoryRoutes(RouteGroup):
                 reader.run_query(fill_version_ids, page[0], page[1])
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
             authors.load(reader, revisions + [one.revision for one in page[1]])
-            locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
+            locks[:] = [self.service.files.object_lock(reader, one.stat) for one in page[0]]
             return page
 
         needed = "list-versions" if version_id is None else required_actions.FIND_VERSION
@@ -177,7 +177,9 @@ class HistoryRoutes(RouteGroup):
         proposer.require_write_can_be_acked(write)
         self.service.access.authorize(command)
         confined = await confine_to_present_bucket(command, write, proposer, self.service.list_thread)
-        gaps = await self.service.list_thread.call(lambda reader: reader.run_query(find_history_gaps, confined))
+        gaps = await self.service.list_thread.call_repeatable(
+            lambda reader: reader.run_query(find_history_gaps, confined)
+        )
         request_hash = request_fingerprint(command) if write.key else b""
         result = await proposer.propose(
             replace(confined, gaps=gaps), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash

@@ -398,13 +398,15 @@ async def _load_authors(service: Service, authors: VisibleAuthors, revisions: Se
     with suppress(NotCached):
         if_cached(authors.load, service.reader, revisions)
         return
-    await service.list_thread.call(lambda reader: authors.load(reader, revisions))
+    await service.list_thread.call_repeatable(lambda reader: authors.load(reader, revisions))
 
 
 async def respond_with_export(service: Service, page: state.ExportPage, info: ReadInfo) -> Response:
     authors = VisibleAuthors()
     await _load_authors(service, authors, [one.stat.revision for one in page.entries])
-    stats = await service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
+    stats = await service.list_thread.call_repeatable(
+        partial(with_version_ids, stats=[one.stat for one in page.entries])
+    )
     page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
     return await to_thread(_export_response, page, info, authors)
 

@@ -19,7 +19,7 @@ from raftfs.errors import AlreadyExists, NotFound
 from raftfs.server.service.caller import NODE, context_of
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
-from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import CopySource, CopyVersion, Forget, ImportDeleteMarker, Transaction
 from raftfs.server.state.queries.former_buckets import BOUNDARY_ID_PREFIX, FormerBucketEntries
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan, is_file_or_delete_marker
@@ -37,7 +37,7 @@ class _Confinement(NamedTuple):
 
 
 async def confine_to_present_bucket(
-    command: Forget, write: WriteOptions, proposer: Proposer, thread: DatabaseReaderThread
+    command: Forget, write: WriteOptions, proposer: Proposer, thread: ListThread
 ) -> Forget:
     """Return the command to propose in place of an authorized one."""
     if not command.version_ids or command.as_replicator:
@@ -45,7 +45,9 @@ async def confine_to_present_bucket(
     if proposer.caught_up_term is None:
         await proposer.read_barrier_as_leader(write)
     try:
-        version_ids, boundary = await thread.call(lambda reader: reader.run_query(_find_confinement, command))
+        version_ids, boundary = await thread.call_repeatable(
+            lambda reader: reader.run_query(_find_confinement, command)
+        )
     except (MalformedSetting, HistoryTooLong):  # the state machine rejects the command for the same reason
         return command
     if boundary is not None:
@@ -59,7 +61,7 @@ async def confine_to_present_bucket(
 
 
 async def require_source_in_present_bucket(
-    command: CopyVersion, write: WriteOptions, proposer: Proposer, thread: DatabaseReaderThread
+    command: CopyVersion, write: WriteOptions, proposer: Proposer, thread: ListThread
 ) -> None:
     """Raise NotFound if a copy names a version of a former bucket. A rename after this check does no harm: the caller
     could still read that version during its request."""
@@ -69,7 +71,7 @@ async def require_source_in_present_bucket(
     await when_cached(proposer.access.authorize, command)
 
     async def is_former() -> bool:
-        return await thread.call(lambda reader: reader.run_query(_is_of_former_bucket, source))
+        return await thread.call_repeatable(lambda reader: reader.run_query(_is_of_former_bucket, source))
 
     if proposer.caught_up_term is not None and not await is_former():
         return

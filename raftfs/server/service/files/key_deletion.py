@@ -16,7 +16,7 @@ from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.former_bucket_guard import confine_to_present_bucket
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import REJECTION_ERRORS, Proposer, request_fingerprint
-from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import DeleteKeys, Forget, KeyDeletion, Result
 from raftfs.server.state.keys.deletion import group_versions, names_file_version
 from raftfs.server.state.queries.history_gaps import find_history_gaps
@@ -33,7 +33,7 @@ class KeyOutcome(NamedTuple):
 
 
 class KeyDeletions:
-    def __init__(self, proposer: Proposer, buckets: BucketCache, thread: DatabaseReaderThread) -> None:
+    def __init__(self, proposer: Proposer, buckets: BucketCache, thread: ListThread) -> None:
         self._proposer = proposer
         self._buckets = buckets
         self._thread = thread
@@ -98,7 +98,7 @@ class KeyDeletions:
         confined = await confine_to_present_bucket(requested, write, self._proposer, self._thread)
         own_ids = set(confined.version_ids)
         first, *others = [key if key.version_id in own_ids else replace(key, version_id="") for key in versions]
-        gaps = await self._thread.call(lambda reader: reader.run_query(find_history_gaps, confined))
+        gaps = await self._thread.call_repeatable(lambda reader: reader.run_query(find_history_gaps, confined))
         return [replace(first, gaps=gaps), *others]
 
 

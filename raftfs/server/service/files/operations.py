@@ -58,7 +58,7 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
-from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.service.workers import ListThread
 from raftfs.server.state import ExportedEntry, ExportPage, ObjectLock, PastVersion, Reader, Removal, cursor_revision
 from raftfs.server.state.chunks.uploads import find_upload
 from raftfs.server.state.commands import ChunkRef, FileVersion, Page, ReadHold, Remove, Result, Stat
@@ -87,7 +87,7 @@ class Files:
     def __init__(
         self,
         context: ServiceContext,
-        lists: DatabaseReaderThread,
+        lists: ListThread,
         read_gate: ReadGate,
         proposer: Proposer,
         replicas: Replicas,
@@ -306,7 +306,7 @@ class Files:
         ``get`` returns only names that start with ``prefix``. ``needed``: the permission for the path. Raises the
         errors of ``get``, and DeadlineExceeded.
 
-        With ``loop_steps_max``, it is first tried on the event loop, so it must be repeatable; see ``work_budget``.
+        ``get`` must be repeatable. With ``loop_steps_max``, it is first tried on the event loop; see ``work_budget``.
         ``limit``: the size of its page. ``tops``: without ``path``, the subtrees that a listing shows."""
         if path is not None:
             require_listing_access(path, prefix)
@@ -344,7 +344,7 @@ class Files:
         if result is None:
             try:
                 async with asyncio.timeout_at(deadline_s):
-                    result = await self._list_thread.call(work)
+                    result = await self._list_thread.call_repeatable(work)
             except TimeoutError:
                 raise DeadlineExceeded(
                     f"listing {path or 'all files'} timed out, because other listings are queued before it"

@@ -16,7 +16,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.formats import Since
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, request_fingerprint
-from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.service.workers import ListThread
 from raftfs.server.state.commands import Operation, Result, SetMetadata, Transaction, Undelete
 from raftfs.server.state.queries.gradual_deletion import DeletedName, GradualDeletion, find_gradual_deletion
 from raftfs.server.state.reads.entries import stat_path
@@ -30,7 +30,7 @@ _TRANSACTION_BYTES_MAX: Final = limits.COMMAND_BYTES_MAX // 2  # leaves room for
 
 
 async def undo_last_deletion(
-    requested: Undelete, write: WriteOptions, proposer: Proposer, thread: DatabaseReaderThread
+    requested: Undelete, write: WriteOptions, proposer: Proposer, thread: ListThread
 ) -> Result:
     """Execute an ``Undelete`` that names no revision."""
     proposer.require_write_can_be_acked(write)
@@ -40,7 +40,7 @@ async def undo_last_deletion(
     try:
         result = await when_cached(proposer.find_earlier_result, write, request_hash)
         if result is None:
-            command = await thread.call(lambda reader: reader.run_query(_plan, requested))
+            command = await thread.call_repeatable(lambda reader: reader.run_query(_plan, requested))
             result = await proposer.propose(
                 command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
             )
@@ -51,7 +51,9 @@ async def undo_last_deletion(
     if result.stat is not None:
         return result
     revision = StoreRevision(result.revision)
-    stat = await thread.call(lambda reader: reader.run_query(stat_path, requested.target or requested.path, revision))
+    stat = await thread.call_repeatable(
+        lambda reader: reader.run_query(stat_path, requested.target or requested.path, revision)
+    )
     return replace(result, code=result.operations[0].code, stat=stat, operations=[])
 
 
