@@ -149,9 +149,10 @@ class ReadRoutes(RouteGroup):
         read, path = parse_read_options(request), normalize(request.path)
         if (version_id := _parse_version_id(request.query)) is not None:
             return file_response(await self.service.files.open_version(path, version_id, read), request)
-        if has_role("get", path) and await when_cached(exceeds_frame, request, path, self.service.reader):
-            require_role("get", path)  # records that permissions were checked
-            return Response(status=0)
+        with suppress(NotCached):  # then the sender learns it after the lookup, which has a deadline
+            if has_role("get", path) and if_cached(exceeds_frame, request, path, self.service.reader):
+                require_role("get", path)  # records that permissions were checked
+                return Response(status=0)
         return file_response(await self.service.files.open(path, read), request)
 
     @operation(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -252,8 +252,16 @@ class Files:
         only_directory: bool,
     ) -> tuple[Found, ReadInfo]:
         """Look up a path for which the caller was authorized, if ``only_directory`` then only to see a directory."""
+        deadline_s = asyncio.get_running_loop().time() + self._read_gate.timeout_s(read)
         age_ms = await self._read_gate.authorize_and_wait(None, read)
-        return await when_cached(self._look_up_now, path, read, age_ms, lookup, for_earlier_version, only_directory)
+        look_up = partial(self._look_up_now, path, read, age_ms, lookup, for_earlier_version, only_directory)
+        with suppress(NotCached):
+            return if_cached(look_up)  # saves the timer
+        try:
+            async with asyncio.timeout_at(deadline_s):
+                return await when_cached(look_up)
+        except TimeoutError:
+            raise DeadlineExceeded(f"looking up {path} timed out, because this node's disk is busy") from None
 
     def _look_up_now(
         self,
