@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Final
 
 from raftfs import limits
+from raftfs.common.disk.cached_reads import NotCached, if_cached
 from raftfs.common.wording import plural
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import FOLDERS
@@ -125,7 +126,7 @@ class Backfill:
         """The assigned chunks that may be absent. None while directories are being compared with the state."""
         if self._scanned_seq is None or self._slots_to_compare or not self._uses_latest_table:
             return None
-        unscanned = self._reader.run_query(estimate_chunks_after_seq, self._scanned_seq, self._owned_slots)
+        unscanned = self._estimate_chunks_after(self._scanned_seq)
         missing = self.missing.totals.plus(unscanned).plus((len(self._corrupt_digests), 0))
         if self._clock.monotonic() - self._scanned_s > self._period_s + _SCAN_DELAY_S_MAX:
             return Shortfall(missing, unchecked=MissingChunkTotals(0, 0))
@@ -133,6 +134,13 @@ class Backfill:
         if self._complete_index:  # otherwise the node is catching up, and what it lacks is hardly in flight
             unchecked = unchecked.plus(MissingChunkTotals.from_chunks(self.missing.new.values()))
         return Shortfall(missing, unchecked)
+
+    def _estimate_chunks_after(self, seq: int) -> tuple[int, int]:
+        try:
+            return if_cached(self._reader.run_query, estimate_chunks_after_seq, seq, self._owned_slots)
+        except NotCached:  # a member whose status waits for the disk would look unreachable
+            count = max(0, self._reader.run_query(last_chunk_seq) - seq)
+            return count, count * limits.CHUNK_BYTES
 
     @property
     def lost_chunk_count(self) -> int:

@@ -12,7 +12,6 @@ import msgspec
 import raftfs
 from raftfs import limits, models
 from raftfs.common.disk import fsync
-from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http.monitoring.traffic import TrafficCounters
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.tls import Credentials
@@ -291,9 +290,6 @@ class ClusterView:
     async def _own_status(self) -> NodeStatus:
         if self._space.may_fill_up_soon and self.storage_fault is None:  # stalled writes may occupy all workers
             await self._workers.run(self._space.refresh)
-        return await when_cached(self._read_own_status)
-
-    def _read_own_status(self) -> NodeStatus:
         applied = self._reader.applied_position()
         missing, unchecked = self._backfill.shortfall or (None, None)
         return NodeStatus(
@@ -411,10 +407,7 @@ class ClusterView:
         ]
 
     def _describe_chunks(self) -> str:
-        try:
-            shortfall = if_cached(lambda: self._backfill.shortfall)
-        except NotCached:  # a probe must not wait for the disk
-            shortfall = None
+        shortfall = self._backfill.shortfall
         if shortfall is None:
             return "the check for missing chunks has not finished yet"
         missing = shortfall.under_replicated
