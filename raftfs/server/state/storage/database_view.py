@@ -74,7 +74,9 @@ class DatabaseView:
         with ExitStack() as files:
 
             def open_file(suffix: str) -> int:
-                return files.enter_context(sidecar_path(path, suffix).open("rb", buffering=0)).fileno()
+                fd = portability.open_without_atime(sidecar_path(path, suffix), os.O_RDONLY)
+                files.callback(os.close, fd)
+                return fd
 
             self._index = open_file("-shm")
             self._index_inode = os.fstat(self._index).st_ino
