@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 _LOOKUPS_AT_ONCE: Final = 64  # before yielding to the event loop
 
 _QueuedRead = tuple[FastPathCall, "Caller"]
+_Reply = Callable[[], None]  # sends a response, or passes the request to the slow path
+_Outcome = tuple[FastPathCall, _Reply | ChunkRead]
 
 
 class FastPathReads:
@@ -106,47 +108,61 @@ class FastPathReads:
         return [*remaining, *pending]
 
     def _look_up_cached(self, pending: deque[_QueuedRead], consistency: Consistency, age_ms: int | None) -> None:
+        outcomes: list[_Outcome] = []
         while pending:
             try:
-                if_cached(self._look_up, pending, consistency, age_ms)
+                if_cached(self._look_up, pending, outcomes, consistency, age_ms)
             except NotCached:
                 lookup = self._look_up_uncached(pending.popleft(), consistency, age_ms)
                 self._service.context.background.spawn(lookup, "uncached read")
+        self._finish(outcomes)
 
     async def _look_up_uncached(self, read: _QueuedRead, consistency: Consistency, age_ms: int | None) -> None:
         call, _ = read
+        outcomes: list[_Outcome] = []
         try:
             async with asyncio.timeout(call.request.timeout_s / 2):
-                await when_cached(self._look_up, deque([read]), consistency, age_ms)
+                await when_cached(self._look_up, deque([read]), outcomes, consistency, age_ms)
         except Exception:  # the slow path will hit the same error, or enforce the deadline
             call.fall_back_to_slow_path()
+        self._finish(outcomes)
 
-    def _look_up(self, pending: deque[_QueuedRead], consistency: Consistency, age_ms: int | None) -> None:
-        """Serve reads that the read gate has admitted from the current state. One that raises NotCached stays first."""
-        infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
+    def _finish(self, outcomes: Sequence[_Outcome]) -> None:
+        """Not part of a lookup, because a response starts the connection's next request, which cannot be repeated."""
         chunk_reads = []
-        try:
-            with self._service.reader.transaction():
-                while pending:
-                    call, caller = pending[0]
-                    query = call.request.target.partition("?")[2]
-                    revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
-                    key = caller.token, revision
-                    try:
-                        if key not in infos:
-                            infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
-                        if read := self._respond(call, caller, infos[key], revision):
-                            chunk_reads.append(read)
-                    except Exception as error:
-                        call.fall_back_to_slow_path(partial(return_or_raise, error))
-                    pending.popleft()
-        finally:
-            self._chunk_reads.add(chunk_reads)
+        for call, outcome in outcomes:
+            if isinstance(outcome, ChunkRead):
+                chunk_reads.append(outcome)
+                continue
+            try:
+                outcome()
+            except Exception as error:
+                call.fall_back_to_slow_path(partial(return_or_raise, error))
+        self._chunk_reads.add(chunk_reads)
 
-    def _respond(
+    def _look_up(
+        self, pending: deque[_QueuedRead], outcomes: list[_Outcome], consistency: Consistency, age_ms: int | None
+    ) -> None:
+        """Move reads that the read gate has admitted to ``outcomes``. One that raises NotCached stays first."""
+        infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
+        with self._service.reader.transaction():
+            while pending:
+                call, caller = pending[0]
+                query = call.request.target.partition("?")[2]
+                revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
+                key = caller.token, revision
+                try:
+                    if key not in infos:
+                        infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
+                    outcome = self._prepare_reply(call, caller, infos[key], revision)
+                except Exception as error:
+                    outcome = _reply_on_slow_path(call, error)
+                outcomes.append((call, outcome))
+                pending.popleft()
+
+    def _prepare_reply(
         self, call: FastPathCall, caller: Caller, info: ReadInfo, revision: StoreRevision | None
-    ) -> ChunkRead | None:
-        """Respond to a request, or return the chunks that it needs."""
+    ) -> _Reply | ChunkRead:
         request = call.request
         files = self._service.files
         if not info.stale:
@@ -156,38 +172,39 @@ class FastPathReads:
             if not request.is_head:
                 opened = files.open_unchecked(request.path, info, revision, caller)
                 ancestors = self._service.reader.run_query(ancestors_revision, request.path) if is_lookup else None
-                return _start_get(call, opened, ancestors)
+                return _prepare_get(call, opened, ancestors)
             if is_lookup:
-                self._respond_to_mount_lookup(call, info)
-            else:
-                self._respond_to_head(call, info, revision)
+                return self._prepare_mount_lookup(call, info)
+            return self._prepare_head(call, info, revision)
         except (NotFound, NotADirectory, IsADirectory) as error:
             miss = files.describe_miss(request.path) if revision is None else None
-            _send_miss(call, with_miss(error, miss))
-        return None
+            return partial(_send_miss, call, with_miss(error, miss))
 
     def _read_info(self, caller: Caller, options: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, options, age_ms)
 
-    def _respond_to_mount_lookup(self, call: FastPathCall, info: ReadInfo) -> None:
+    def _prepare_mount_lookup(self, call: FastPathCall, info: ReadInfo) -> _Reply:
         reader = self._service.reader
         if (stat := reader.run_query(stat_path, call.request.path)) is not None:
             stat, info = self._service.files.with_bucket_state(stat, info)
         response = mount_lookup_response(reader, stat, info, call.request)
-        call.fall_back_to_slow_path(partial(return_or_raise, response))  # which frames it for the kind of connection
+        return _reply_on_slow_path(call, response)  # which frames it for the kind of connection
 
-    def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> None:
+    def _prepare_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> _Reply:
         if (stat := self._service.reader.run_query(stat_path, call.request.path, revision)) is None:
             raise NotFound(f"{call.request.path} does not exist")
         stat, info = self._service.files.with_bucket_state(stat, self._service.files.with_object_lock(info, stat))
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
-            call.fall_back_to_slow_path(partial(return_or_raise, head_response(stat, info, call.request)))
-        elif _wants_entry(call.request, info):
-            call.respond_with_entry(200, framed_entry(stat, info.revision, info.bucket_stamp, 0), b"")
-        else:
-            _send(call, head_response(stat, info, call.request), b"")
+            return _reply_on_slow_path(call, head_response(stat, info, call.request))
+        if _wants_entry(call.request, info):
+            return partial(call.respond_with_entry, 200, framed_entry(stat, info.revision, info.bucket_stamp, 0), b"")
+        return partial(_send, call, head_response(stat, info, call.request), b"")
+
+
+def _reply_on_slow_path(call: FastPathCall, result: Response | Exception) -> _Reply:
+    return partial(call.fall_back_to_slow_path, partial(return_or_raise, result))
 
 
 async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_QueuedRead]]:
@@ -197,8 +214,7 @@ async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_Qu
         yield reads[start : start + _LOOKUPS_AT_ONCE]
 
 
-def _start_get(call: FastPathCall, opened: OpenFile, ancestors_revision: int | None) -> ChunkRead | None:
-    """Respond to a GET or pass it to the slow path, unless it has to read chunks first."""
+def _prepare_get(call: FastPathCall, opened: OpenFile, ancestors_revision: int | None) -> _Reply | ChunkRead:
     request, size = call.request, opened.stat.size
     with suppress(RaftfsError):  # the slow path reports a bad range or a failed condition, and repairs corruption
         send: Callable[[bytes], None]
@@ -211,20 +227,17 @@ def _start_get(call: FastPathCall, opened: OpenFile, ancestors_revision: int | N
             if ancestors_revision is not None:
                 response.headers[ANCESTORS_REVISION] = str(ancestors_revision)
             if isinstance(response.body, bytes):
-                _send(call, response, response.body)
-                return None
+                return partial(_send, call, response, response.body)
             part = parse_range(request.headers["Range"], size) if response.status == 206 else None
             send = partial(_send, call, response)
         start, stop = part or (0, size)
         if (data := opened.read_inline(start, stop) if size else b"") is not None:
-            send(data)
-            return None
+            return partial(send, data)
         if call.try_reserve_memory(stop - start):
             return ChunkRead(
                 opened.prepare_local_read(start, stop), send, partial(_continue_on_slow_path, call, opened)
             )
-    _continue_on_slow_path(call, opened)
-    return None
+    return partial(_continue_on_slow_path, call, opened)
 
 
 def _wants_entry(request: Request, info: ReadInfo) -> bool:
