@@ -57,7 +57,7 @@ def main(mountpoint: Path, file_system: str, size_bytes: int) -> None:
         mountpoint.mkdir(parents=True, exist_ok=True)
         _run("mount", *_MOUNT_OPTIONS.get(file_system, []), device, mountpoint)
         cleanup.callback(_unmount, mountpoint)
-        cleanup.callback(_configure, backing_file, {"model": {}, "held": []})
+        cleanup.callback(_configure, backing_file, {"model": {}, "held": [], "is_last_step": True})
         mountpoint.chmod(0o700)
         for line in sys.stdin:
             status = _configure(backing_file, json.loads(line))
@@ -70,6 +70,8 @@ def _configure(backing_file: BackingFile, settings: dict[str, Any]) -> dict[str,
             queue.model = DiskModel(**settings["model"])
         if "held" in settings:
             queue.held = settings["held"]
+        if "is_last_step" in settings:
+            queue.step(is_last=settings["is_last_step"])
         return {"counters": asdict(queue.counters), "waiting": [asdict(request) for request in queue.waiting()]}
 
 

@@ -85,6 +85,10 @@ class SlowDisk:
         finally:
             self._call(held=[])
 
+    def step(self, *, is_last: bool = False) -> None:
+        """Serve the requests that have arrived so far. Later ones wait for the next step, unless this is the last."""
+        self._call(is_last_step=is_last)
+
     def waiting(self) -> list[Request]:
         """Return the requests that the disk has received, but has not started to serve."""
         return [Request(**fields) for fields in self._call()["waiting"]]

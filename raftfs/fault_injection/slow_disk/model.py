@@ -12,6 +12,7 @@ Kind = Literal["read", "write", "flush"]
 _OPERATION_BYTES: Final = 256 * 1024  # cloud providers count a larger request as several operations
 _BATCH_REQUESTS: Final = {"read": 8, "write": 4}
 _OVERTAKEN_S_MAX: Final = 0.5
+STEP_S_MAX: Final = 30.0  # so that a process that cannot take the next step does not hang forever
 
 
 @dataclass(frozen=True)
@@ -70,6 +71,8 @@ class RequestQueue:
         self.held: list[Kind] = []
         """The kinds of requests that are not served for now."""
         self.counters = Counters()
+        self._is_stepping = False
+        self._next_step: list[Request] = []
         self._queued: dict[Kind, deque[Request]] = {"flush": deque(), "read": deque(), "write": deque()}
         self._started: deque[tuple[float, Request]] = deque()  # with the time of completion
         self._busy_until_s = 0.0
@@ -79,12 +82,27 @@ class RequestQueue:
         self._batch_requests = 0
 
     def add(self, request: Request) -> None:
-        self._queued[request.kind].append(request)
+        if self._is_stepping:
+            self._next_step.append(request)
+        else:
+            self._queued[request.kind].append(request)
+
+    def step(self, *, is_last: bool) -> None:
+        """Queue the requests that have arrived so far. Later ones wait for the next step, unless this is the last."""
+        self._is_stepping = not is_last
+        for request in self._next_step:
+            self._queued[request.kind].append(request)
+        self._next_step = []
+
+    def _forced_step_s(self) -> float:
+        return self._next_step[0].arrived_s + STEP_S_MAX if self._next_step else math.inf
 
     def waiting(self) -> list[Request]:
-        return [request for queue in self._queued.values() for request in queue]
+        return [request for queue in (*self._queued.values(), self._next_step) for request in queue]
 
     def take_completed(self, now_s: float) -> list[Request]:
+        if self._forced_step_s() <= now_s:
+            self.step(is_last=True)
         while self._busy_until_s <= now_s and (kind := self._next_kind()):
             self._start(self._take_next(kind, now_s))
         completed = []
@@ -97,7 +115,7 @@ class RequestQueue:
         """Return when to call ``take_completed`` again; infinity if the disk is idle."""
         start_s = self._busy_until_s if self._next_kind() else math.inf
         completion_s = self._started[0][0] if self._started else math.inf
-        return min(start_s, completion_s)
+        return min(start_s, completion_s, self._forced_step_s())
 
     def _next_kind(self) -> Kind | None:
         ready = [kind for kind, queue in self._queued.items() if queue and kind not in self.held]
