@@ -159,9 +159,12 @@ class WalChecksums:
     def read_from(self, source: PageSource, offset: int) -> bytes | None:
         """Like ``read_if_intact``, with the bytes that ``source`` returns."""
         try:
-            page, checksum = self._frames[offset // FRAME_BYTES]
+            position = offset // FRAME_BYTES
+            if position >= len(self._frames):  # just committed; SQLite's own read would update the access time
+                self.update()
+            page, checksum = self._frames[position]
             data = source(self._fd, offset, page, checksum)
-        except (IndexError, OSError):
+        except (IndexError, OSError, CorruptData):
             return None
         return data if google_crc32c.value(data) ^ page == checksum else None
 
