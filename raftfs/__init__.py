@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from raftfs.models import ClusterStatus as ClusterStatus
     from raftfs.models import Consistency as Consistency
     from raftfs.models import Damage as Damage
+    from raftfs.models import DiskReport as DiskReport
     from raftfs.models import Entry as Entry
     from raftfs.models import EntryList as EntryList
     from raftfs.models import EntryType as EntryType
@@ -144,7 +145,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client.http.encoding": "Ack",
     "raftfs.config": "NodeConfig",
     "raftfs.models": """
-        Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
+        Bookmark CertificateReport Change Check ClusterStatus Consistency Damage DiskReport Entry EntryList EntryType
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode

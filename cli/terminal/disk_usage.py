@@ -41,6 +41,11 @@ def _table(members: Sequence[MemberUsage]) -> list[str]:
         if kind == "history":
             rows += _history_rows(members)
     rows.append(("free, including the reserve", *(output.human_bytes(member.free_bytes or 0) for member in members)))
+    separate = [member.metadata_free_bytes for member in members]
+    if any(size is not None for size in separate):
+        rows.append(
+            ("free on the metadata disk", *("-" if size is None else output.human_bytes(size) for size in separate))
+        )
     return output.align_columns(rows, right=range(1, len(members) + 1))
 
 

@@ -265,6 +265,16 @@ groups:
             Old versions and deleted files are permanently deleted before their time. `raftfs doctor` names the buckets.
             Enlarge the disks, or run `raftfs cluster capacity`, which shows what uses them and how to free space.
 
+      - alert: RaftfsMetadataDiskNearlyFull
+        expr: raftfs_metadata_disk_free_bytes / raftfs_metadata_disk_size_bytes < 0.15 and raftfs_has_chunk_disk == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its metadata disk free
+          description: >-
+            This disk holds the Raft log, the database and small files, so deleting large files does not help. Enlarge
+            it, or run `raftfs cluster capacity`, which shows how to free space.
+
       - alert: RaftfsDiskFull
         expr: raftfs_disk_full == 1 unless on (cluster, instance) raftfs_is_witness == 1
         for: 1m

@@ -10,7 +10,7 @@ from raftfs import limits
 from raftfs.diagnosis.queries import ClusterQueries
 from raftfs.diagnosis.results import Diagnosis, HealthProblem, MemberProbe, ProblemTemplate
 from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
-from raftfs.models import NodeReport
+from raftfs.models import DiskReport, NodeReport
 from raftfs.models.monitoring import MemberUsage
 
 _STORAGE_FAULT: Final = ProblemTemplate(
@@ -104,16 +104,26 @@ def find_storage_faults(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
 
 def find_disk_problems(probe: MemberProbe, report: NodeReport) -> Iterator[HealthProblem]:
     witness = None if probe.status is None else probe.status.witness
-    if witness is not None and witness.id == probe.id and witness.free_bytes is not None:
-        return  # see ``find_witness_problems``
-    where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
-    if report.full and report.free_bytes > report.reserve_bytes + limits.ROOM_BYTES_MIN:  # inodes, or a quota
+    # ``find_witness_problems`` reports a witness that is full, or short of space for chunks.
+    is_witness = witness is not None and witness.id == probe.id and witness.free_bytes is not None
+    if not report.disks and not is_witness:
+        yield from _check_disk(probe, report, report, f"the disk of {report.data_dir}")
+    for disk in report.disks:
+        if not is_witness or (disk.kind == "metadata" and not disk.full):
+            yield from _check_disk(probe, report, disk, f"the {disk.kind} disk at {disk.path}")
+
+
+def _check_disk(
+    probe: MemberProbe, report: NodeReport, disk: NodeReport | DiskReport, name: str
+) -> Iterator[HealthProblem]:
+    where = f"{disk.free_bytes} of {disk.total_bytes} bytes are free on {name}"
+    if disk.full and disk.free_bytes > disk.reserve_bytes + limits.ROOM_BYTES_MIN:  # inodes, or a quota
         cause = next((check.text for check in report.checks if check.name == "disk"), where)
         without_advice = cause.rpartition(". ")[0] or cause
         yield _WRITES_FAIL.make_problem(probe.id, without_advice)
-    elif report.full:
+    elif disk.full:
         yield _DISK_FULL.make_problem(
-            probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
+            probe.id, f"{where}, of which {disk.reserve_bytes} are reserved: the node accepts no new data"
         )
-    elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
+    elif disk.free_bytes * 100 < disk.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
         yield _DISK_NEARLY_FULL.make_problem(probe.id, where)

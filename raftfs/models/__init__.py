@@ -23,6 +23,7 @@ from raftfs.models.cluster import CertificateReport as CertificateReport
 from raftfs.models.cluster import Check as Check
 from raftfs.models.cluster import ClusterStatus as ClusterStatus
 from raftfs.models.cluster import Damage as Damage
+from raftfs.models.cluster import DiskReport as DiskReport
 from raftfs.models.cluster import FormatRange as FormatRange
 from raftfs.models.cluster import LeaderRef as LeaderRef
 from raftfs.models.cluster import LeaderStatus as LeaderStatus

@@ -45,6 +45,23 @@ class TrafficReport(_Response):
     write_times: list[int]
 
 
+class DiskReport(_Response):
+    """One of the two disks of a member that stores its chunks separately.
+
+    - ``kind``: ``metadata`` for the disk with the Raft log, the database and small files, or ``chunk``.
+    - ``path``: the member's directory on that disk.
+    - ``free_bytes``: the space that the member can still use, including ``reserve_bytes``.
+    - ``full``: true if the disk accepts no new data.
+    """
+
+    kind: str
+    path: str
+    free_bytes: int
+    total_bytes: int
+    reserve_bytes: int
+    full: bool
+
+
 class Member(_Response):
     """A cluster member, as seen by the responding node. A field is null if that node does not know its value.
 
@@ -75,6 +92,8 @@ class Member(_Response):
     - ``cannot_connect``: the members to which this member has no outgoing connection, each with the reason.
     - ``total_bytes``, ``free_bytes``: the size of the member's disk, and the space that the member can still use.
     - ``full``: true if the member's disk is full, so that it accepts no new data.
+    - ``disks``: both disks of a member with a separate chunk disk; otherwise empty. The sizes above are then those of
+      the chunk disk, and ``full`` is true if either is full.
     - ``storage_fault``: why the member's writes of file data fail or stall, for a reason other than a full disk. For an
       unreachable member, it is what the member reported last.
     - ``permission_problem``: the cause and the remedy, if the member lacks the permission to read one of its chunks.
@@ -123,6 +142,7 @@ class Member(_Response):
     permission_problem: str | None = None
     unchecked_chunks: int | None = None
     unchecked_bytes: int | None = None
+    disks: list[DiskReport] = Field(default_factory=list)
 
     @property
     def under_replicated_chunks(self) -> int | None:
@@ -194,6 +214,8 @@ class NodeReport(_Response):
     - ``free_bytes``: the space that the node can still use on that disk, including ``reserve_bytes``.
     - ``reserve_bytes``: the space that the node reserves so that it can keep running when the disk is full.
     - ``full``: true if the disk is full, so that the node accepts no new data.
+    - ``disks``: both disks of a node with a separate chunk disk; otherwise empty. The sizes above are then those of the
+      chunk disk, and ``full`` is true if either is full.
     - ``fsync_ms``: the median latency of its recent fsync calls.
     - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
       null if it never has.
@@ -219,6 +241,7 @@ class NodeReport(_Response):
     verifies_pages: bool | None = None
     listen_problem: str | None = None
     encryption_problem: str | None = None
+    disks: list[DiskReport] = Field(default_factory=list)
 
 
 class ReaderReport(_Response):

@@ -81,7 +81,8 @@ class MemberUsage(_Response):
     - ``histories``: the buckets with the largest shares of the use ``history``, largest first.
     - ``histories_at_risk``: the buckets whose expendable history it prunes as the leader, or is about to.
     - ``pruned_histories``: those that were pruned for space in the last day.
-    - ``free_bytes``: the free space, including the reserve.
+    - ``free_bytes``: the free space, including the reserve; with two disks, that of the chunk disk.
+    - ``metadata_free_bytes``: the same for the other disk; null with a single disk. ``uses`` covers both.
     - ``is_estimate``: true if the sizes come from a sample, as they do in a large store.
     - ``age_s``: the time since the measurement began.
     - ``advice``: how to free space, for the largest use first. It is empty unless the disk is nearly full.
@@ -94,6 +95,7 @@ class MemberUsage(_Response):
     histories_at_risk: list[str] = Field(default_factory=list)
     pruned_histories: list[PrunedHistory] = Field(default_factory=list)
     free_bytes: int | None = None
+    metadata_free_bytes: int | None = None
     is_estimate: bool = False
     age_s: int = 0
     advice: list[str] = Field(default_factory=list)

@@ -221,6 +221,11 @@ UNHEALTHY = {
     "RaftfsLifecycleOverdue": {'raftfs_lifecycle_overdue_seconds{instance="1"}': "900"},
     "RaftfsDiskFull": {'raftfs_disk_full{instance="1"}': "1", 'raftfs_disk_free_bytes{instance="1"}': "5e8"},
     "RaftfsDiskNearlyFull": {'raftfs_disk_free_bytes{instance="1"}': "1.4e9"},
+    "RaftfsMetadataDiskNearlyFull": {
+        'raftfs_has_chunk_disk{instance="1"}': "1",
+        'raftfs_metadata_disk_free_bytes{instance="1"}': "1e9",
+        'raftfs_metadata_disk_size_bytes{instance="1"}': "1e10",
+    },
     "RaftfsHistoryAtRisk": {'raftfs_histories_at_risk{instance="1"}': "1"},
     "RaftfsWitnessFillingUp": {'raftfs_witness_standing_in{instance="w"}': "1"},
     "RaftfsWitnessFull": {

@@ -497,6 +497,8 @@ def _disk_problem_lines(found: ClusterStatus) -> list[str]:
     for member in found.members:
         if member.full and found.witness is not None and found.witness.id == member.id:
             lines.append(f"the disk of the witness {member.id} is full: all writes stop while a data node is down")
+        elif member.disks:
+            lines += [f"the {disk.kind} disk of {member.id} is full: {disk.path}" for disk in member.disks if disk.full]
         elif member.full:
             lines.append(f"the disk of {member.id} is full: the member cannot store new data")
         if member.storage_fault:

@@ -22,7 +22,10 @@ def describe_permission_error(error: PermissionError, data_dir: Path) -> str:
     me = describe_user(os.geteuid())
     path = Path(error.filename or data_dir)
     cause = f"{path} cannot be accessed by user {me} ({error.strerror})"
-    remedy = f"chown -R {me} {data_dir} && chmod -R u+rwX {data_dir}"
+    trees = str(data_dir)
+    if os.path.islink(data_dir / "chunks"):  # which neither command follows
+        trees += f" {data_dir}/chunks/"
+    remedy = f"chown -R {me} {trees} && chmod -R u+rwX {trees}"
     owner_uid = _nearest_owner_uid(path)
     if owner_uid == os.geteuid():
         return f"{cause}. This is not corruption. Stop the node, and run: {remedy}"

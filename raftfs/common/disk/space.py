@@ -185,6 +185,10 @@ class Space:
     def __repr__(self) -> str:
         return f"Space({str(self._directory)!r}, free_bytes={self.free_bytes}, full={self.full})"
 
+    @property
+    def directory(self) -> Path:
+        return self._directory
+
     def _refresh_usage_and_full_flag(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
         free_bytes, self.total_bytes = self._volume.free_and_total_bytes(self._directory)
         self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
@@ -247,6 +251,10 @@ class Space:
                         else (logging.INFO, "the disk has enough free space again")
                     )
                 )
+        self._allocate_reserve()
+
+    def _allocate_reserve(self) -> None:
+        with self._lock:
             if self._inodes is not None and not self.full:
                 _create_inode_reserve_files(self._directory / _SPARE_FILES_DIR)
         while self._try_grow_reserve():

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from raftfs.common.disk import fsync
 from raftfs.common.disk.write_tracking import WriteTracker, probe_directory
+from raftfs.server.chunks.disk_space import has_own_file_system
 
 
 class ChunkDirectoryHealth:
@@ -17,14 +18,11 @@ class ChunkDirectoryHealth:
         self.writes = WriteTracker()
         self._temporary = temporary
         self._slots = slots
-        self._had_own_file_system = self._has_own_file_system()
-
-    def _has_own_file_system(self) -> bool:
-        return self.directory.stat().st_dev != self.directory.parent.stat().st_dev
+        self._had_own_file_system = has_own_file_system(directory)
 
     def probe(self, *, write: bool) -> None:
         # Chunks that are written below the mount point would vanish when the disk is mounted again.
-        if self._had_own_file_system and not self._has_own_file_system():
+        if self._had_own_file_system and not has_own_file_system(self.directory):
             raise OSError(errno.ENODEV, "its file system is no longer mounted")
         for name in self._slots:
             self._probe_subdirectory(name, write=False)  # backfill relies on their modification times

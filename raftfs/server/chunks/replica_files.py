@@ -46,6 +46,22 @@ def starts_with_chunk(path: Path, digest: bytes, length: int) -> bool:
     return data is not None and hash_chunk(data[:length]) == digest
 
 
+def move_between_disks(source: Path, target: Path, staging: Path) -> None:
+    """Rename a file. If that crosses file systems, copy it durably and then delete it. ``staging``: a directory on the
+    target's file system, in which a crash may leave a partial copy."""
+    try:
+        os.replace(source, target)
+        return
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+    fsync.make_directory(staging)
+    fsync.write_durably(staging / target.name, source.read_bytes())
+    os.replace(staging / target.name, target)
+    fsync.sync_directory(target.parent)
+    source.unlink()
+
+
 def truncate_durably(path: Path, length: int) -> None:
     """Cut off surplus bytes. This works on a full disk, and a crash leaves the chunk's own bytes in place."""
     with path.open("r+b") as file:

@@ -15,6 +15,8 @@ from raftfs.common.net.certificates import read
 from raftfs.common.net.tls import node_credentials, peer_credentials
 from raftfs.config import NodeConfig
 from raftfs.errors import ConfigError, CorruptData
+from raftfs.server import chunk_disk
+from raftfs.server.chunks.disk_space import open_chunk_space
 from raftfs.server.consensus import RejoinFile
 from raftfs.server.data_directory import read_identity
 from raftfs.server.state import reject_newer_format
@@ -74,14 +76,15 @@ def _check_data_dir(config: NodeConfig) -> list[str]:
 def _check_existing_data(config: NodeConfig, directory: Path) -> list[str]:
     if (identity := read_identity(directory)) is not None:
         identity.require_matches_config(config)
+    chunk_disk.require_usable(config)
     notes = [] if identity is not None else [f"{directory} contains no data yet"]
     mark = RejoinFile(directory)
     if mark.content is not None:
         notes.append(f"this member lost data and is rejoining the cluster: {'; '.join(mark.content.damaged)}")
     _require_supported_format(directory / "state.db")
     space = Space(directory, config.reserve_bytes)
-    if space.full:
-        notes.append(space.describe())
+    chunk_space = open_chunk_space(space, config.reserve_bytes)
+    notes += [one.describe() for one in dict.fromkeys([space, chunk_space]) if one.full]
     return notes
 
 

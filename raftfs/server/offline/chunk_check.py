@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +11,7 @@ from raftfs.server.chunks import is_whole
 from raftfs.server.chunks.evicted import move_file_into_directory
 from raftfs.server.chunks.replica_files import (
     QUARANTINE_NAME,
+    move_between_disks,
     quarantine_directories,
     starts_with_chunk,
     truncate_durably,
@@ -66,7 +66,7 @@ class StoppedChunkStore:
         if source.path == path:
             return f"truncated {path} to its {source.length} intact bytes"
         fsync.make_directory(path.parent)
-        os.replace(source.path, path)
+        move_between_disks(source.path, path, self.root / "tmp")
         fsync.sync_directory(path.parent)
         return f"restored {path} from {source.path.parent}"
 

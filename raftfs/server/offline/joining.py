@@ -15,13 +15,14 @@ from typing import Final
 
 from raftfs.common.disk import fsync
 from raftfs.errors import Conflict, NotFound, RaftfsError
+from raftfs.server import chunk_disk
 from raftfs.server.chunks.replica_files import DAMAGED_PREFIX
 from raftfs.server.consensus import Journal
 from raftfs.server.data_directory import Identity, lock, read_identity
 from raftfs.server.offline.recovery import recovered
 from raftfs.server.offline.survey import newest_configuration
 
-_RETAINED_NAMES: Final = frozenset(("chunks", "lock", "node.json"))
+_RETAINED_NAMES: Final = frozenset(("chunks", chunk_disk.EXPECTED_LABEL_FILE, "lock", "node.json"))
 _ASIDE_PREFIX: Final = "former-"
 
 
@@ -54,6 +55,7 @@ def open_joining_node(data_dir: Path) -> Iterator[JoiningNode]:
         raise NotFound(f"there is no data directory {data_dir}")
     fd = lock(data_dir)
     try:
+        chunk_disk.require_mounted(data_dir)
         identity = read_identity(data_dir)
         if identity is None:
             raise NotFound(f"{data_dir} contains no Raft log or state database: the node can join as it is")

@@ -22,6 +22,7 @@ from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
+from raftfs.server import chunk_disk
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, encode_configuration
 from raftfs.server.consensus.recovery.rejoin_file import FILE_NAME as REJOIN
 from raftfs.server.data_directory import Identity, check_identity, lock, read_identity, write_identity
@@ -144,6 +145,7 @@ def survivor(data_dir: Path, config: NodeConfig | None = None) -> Iterator[Survi
 
 
 def _open_survivor(data_dir: Path, config: NodeConfig | None) -> Survivor:
+    chunk_disk.require_mounted(data_dir)  # or all large files would count as lost
     if config is not None:
         check_identity(config)
     identity = read_identity(data_dir)

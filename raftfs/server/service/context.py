@@ -148,7 +148,8 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     consensus: ConsensusPort
     transport: TransportPort
     clock: Clock
-    space: Space
+    space: Space  # of the data directory: the log, the database and the packs
+    chunk_space: Space  # the same object, unless the chunks have their own disk
     reader: Reader  # reads the node's database on the event loop
     housekeeping: DatabaseReaderThread  # reads the database in a thread, for background work
     workers: WorkerPool
@@ -156,3 +157,12 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     verify_pages: Callable[[int, int], int]  # see IntegrityChecker.verify_pages
     buckets: BucketCache
     holds: ReadHolds = msgspec.field(default_factory=ReadHolds)
+
+    @property
+    def spaces(self) -> tuple[Space, ...]:
+        """One for each disk."""
+        return (self.space,) if self.chunk_space is self.space else (self.space, self.chunk_space)
+
+    @property
+    def has_full_disk(self) -> bool:
+        return self.space.full or self.chunk_space.full

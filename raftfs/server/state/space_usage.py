@@ -16,7 +16,7 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from enum import IntFlag, auto
+from enum import Enum, IntFlag, auto
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
@@ -53,12 +53,27 @@ class Holder(IntFlag):
     UPLOAD = auto()
 
 
+class DiskContent(Enum):
+    """The pieces that a disk stores. A member has one disk with all, or one for each kind."""
+
+    ALL = auto()
+    CHUNKS = auto()
+    INLINE = auto()
+
+    def select(self, *, chunk_bytes: int, inline_bytes: int) -> int:
+        """Return how many of these bytes are on such a disk."""
+        if self is DiskContent.ALL:
+            return chunk_bytes + inline_bytes
+        return chunk_bytes if self is DiskContent.CHUNKS else inline_bytes
+
+
 @dataclass
 class HistoryBytes:
     """The data that only the ordinary history of one bucket holds."""
 
     total: int = 0  # one replica of each chunk, wherever it is
     stored: int = 0  # on this member
+    inline: int = 0  # the part of both that is not in chunks
     stored_deleted: int = 0  # the part of ``stored`` in deleted files, which no limit on versions bounds
     first_deletion_ms: int = INTEGER_MAX
     is_expendable: bool = True  # in all directories that had the bucket's name and have some of this data
@@ -126,14 +141,18 @@ def measure_held_bytes(
 
 
 def measure_expendable_histories(
-    reader: Reader, pieces_max: int = limits.USAGE_SAMPLE_PIECES
+    reader: Reader, pieces_max: int = limits.USAGE_SAMPLE_PIECES, *, disk: DiskContent = DiskContent.ALL
 ) -> dict[str, list[Candidate]]:
     """Return a sample of each bucket's prunable versions, oldest first. Pruning the bucket's history up to one of them
-    frees the sum of the sizes up to there."""
+    frees the sum of the sizes up to there on such a ``disk``."""
     if not list_expendable_spans(reader):
         return {}
     _, history = _attribute_pieces(reader, lambda _: True, pieces_max)
-    return find_freeing_candidates(reader, {content: one.total for content, one in history.items() if one.total})
+    freed = {
+        content: disk.select(chunk_bytes=one.total - one.inline, inline_bytes=one.inline)
+        for content, one in history.items()
+    }
+    return find_freeing_candidates(reader, {content: size for content, size in freed.items() if size})
 
 
 def _attribute_pieces(
@@ -146,15 +165,16 @@ def _attribute_pieces(
     found = HeldBytes(Counter(), Counter(), chunks.stride, inline.stride, {})
     history = defaultdict[int, HistoryBytes](HistoryBytes)
 
-    def add_to_history(content: int, size: int, *, is_local: bool) -> None:
+    def add_to_history(content: int, size: int, *, is_local: bool, is_inline: bool = False) -> None:
         sizes = history[patched_with.get(content, content)]
         sizes.total += size
         sizes.stored += size * is_local
+        sizes.inline += size * is_inline
 
     for piece in inline.pieces:
         found.inline[holders[piece.content]] += piece.length * inline.stride
         if holders[piece.content] == Holder.HISTORY:
-            add_to_history(piece.content, piece.length * inline.stride, is_local=True)
+            add_to_history(piece.content, piece.length * inline.stride, is_local=True, is_inline=True)
     chunk_holders = defaultdict[tuple[bytes, int], Holder](lambda: Holder(0))
     for piece in chunks.pieces:
         chunk_holders[piece.digest, piece.length] |= holders[piece.content]
@@ -184,6 +204,7 @@ def _sum_by_bucket(reader: Reader, by_content: dict[int, HistoryBytes]) -> dict[
             history = sums[bucket.path[1:]]
             history.total += sizes.total
             history.stored += sizes.stored
+            history.inline += sizes.inline
             history.is_expendable &= is_expendable
             if version.is_deleted:
                 history.stored_deleted += sizes.stored

@@ -17,7 +17,7 @@ from raftfs.common.disk.direct_io import try_write_direct
 from raftfs.server.encrypted_storage import find_encryption_problem
 from raftfs.testing import ClusterError, LocalCluster
 from tests.docs.conftest import code_blocks
-from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.support.clusters import SMALL_RESERVE_BYTES, run_raftfs, wait_until
 from tests.support.host_resources import MIB, skip_unsupported
 from tests.support.repository import ROOT
 
@@ -123,3 +123,55 @@ def test_btrfs_compresses_chunks_and_grows_by_a_disk(tmp_path: Path) -> None:
             run_recipe("btrfs device add", names)
             assert shutil.disk_usage(data).total == before.total + DISK_BYTES
             assert fs.read("/access.log") == log
+
+
+@pytest.mark.deep
+def test_member_gets_a_chunk_disk_loses_each_disk_and_returns_to_one(tmp_path: Path) -> None:
+    data = tmp_path / "cluster" / "n1" / "data"
+    chunks = data / "chunks"
+    content = os.urandom(MIB)
+
+    def check_replica_and_stop() -> None:
+        fs.admin.cluster.wait()
+        assert [file.read_bytes() for file in chunks.glob("??/*")] == [content]
+        cluster.stop("n1")
+
+    with (
+        loop_devices(tmp_path, 2, chunks, "mkfs.ext4") as devices,
+        LocalCluster(nodes=3, dir=tmp_path / "cluster", reserve_bytes=SMALL_RESERVE_BYTES) as cluster,
+        cluster.client(deadline_s=60) as fs,
+    ):
+        for device in devices:
+            run("mkfs.ext4", "-q", device)
+        names = {
+            "/dev/sdb": devices[0],
+            "/dev/sdc": devices[1],
+            "/mnt/chunks": tmp_path / "new",
+            "/var/lib/raftfs": data,
+        }
+        fs.write("/large", content)
+        check_replica_and_stop()
+
+        run_recipe("mount --mkdir /dev/sdb /mnt", names)
+        assert any(chunks.glob("??/*"))
+        cluster.start("n1")
+        check_replica_and_stop()
+
+        run("umount", chunks)
+        with pytest.raises(ClusterError, match="chunk disk is not mounted"):
+            cluster.start("n1")
+        run_recipe("mount /dev/sdc", names)
+        cluster.start("n1")
+        check_replica_and_stop()
+
+        run("rm", "-r", *(path for path in data.iterdir() if path != chunks))
+        cluster.start("n1", wait=False)
+        wait_until("the new pairing", (data / "chunk-disk.json").exists)
+        replaced = run_raftfs(cluster, "cluster", "replace", "n1")
+        assert replaced.returncode == 0, replaced.stderr
+        check_replica_and_stop()
+
+        run_recipe("cp -aT", names)
+        cluster.start("n1")
+        assert not (data / "chunk-disk.json").exists()
+        check_replica_and_stop()

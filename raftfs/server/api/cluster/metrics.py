@@ -114,29 +114,48 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
             status.free_bytes,
         ),
         (
+            "rollback_timestamp_seconds",
+            "Time at which this node last detected a start from an older copy of its data directory; 0 if never",
+            (node.rollback_ms or 0) / 1e3,
+        ),
+    ):
+        if value is not None:
+            yield GaugeMetricFamily(f"raftfs_{name}", text, value=value)
+    yield from _disk_metrics(node)
+    checks = GaugeMetricFamily("raftfs_check_ok", "1 if the readiness check (see /readyz) passes", labels=["check"])
+    for check in node.checks:
+        checks.add_metric([check.name], check.ok)
+    yield checks
+
+
+def _disk_metrics(node: models.NodeReport) -> Iterator[Metric]:
+    metadata_disk = next((disk for disk in node.disks if disk.kind == "metadata"), node)
+    for name, text, value in (
+        (
             "disk_free_bytes",
-            "Free space available to this node on the disk that holds its data directory",
+            "Free space available to this node on its disk; with two disks, on the chunk disk",
             node.free_bytes,
         ),
-        ("disk_size_bytes", "Size of the disk that holds this node's data directory", node.total_bytes),
+        ("disk_size_bytes", "Size of this node's disk; with two disks, of the chunk disk", node.total_bytes),
         (
             "disk_reserve_bytes",
             "Free space that this node reserves so that it can keep running when the disk is full",
             node.reserve_bytes,
         ),
         (
-            "rollback_timestamp_seconds",
-            "Time at which this node last detected a start from an older copy of its data directory; 0 if never",
-            (node.rollback_ms or 0) / 1e3,
+            "metadata_disk_free_bytes",
+            "Free space available to this node on the disk with its Raft log, database and small files",
+            metadata_disk.free_bytes,
         ),
-        ("disk_full", "1 if this node accepts no new data because only its reserved disk space is left", node.full),
+        (
+            "metadata_disk_size_bytes",
+            "Size of the disk with this node's Raft log, database and small files",
+            metadata_disk.total_bytes,
+        ),
+        ("has_chunk_disk", "1 if this node stores its chunks on a separate disk", bool(node.disks)),
+        ("disk_full", "1 if a disk of this node accepts no new data because only its reserve is left", node.full),
     ):
-        if value is not None:
-            yield GaugeMetricFamily(f"raftfs_{name}", text, value=value)
-    checks = GaugeMetricFamily("raftfs_check_ok", "1 if the readiness check (see /readyz) passes", labels=["check"])
-    for check in node.checks:
-        checks.add_metric([check.name], check.ok)
-    yield checks
+        yield GaugeMetricFamily(f"raftfs_{name}", text, value=value)
 
 
 def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:

@@ -8,6 +8,8 @@ Small files and names need only the log, so full members may spend half of their
 placement table, where disks fill one after another, and while a full minority is needed for the quorum because other
 members are unreachable. Large files also need a write quorum of members with free space.
 
+A member whose separate chunk disk is full counts as full only for chunks.
+
 A witness rejects chunks before its disk is full. That affects writes only while it has to stand in for a data node.
 """
 
@@ -91,12 +93,14 @@ def _inline_bytes(command: Command) -> int:
 class FullDiskPolicy:
     def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
+        self._context = context
         self._workers, self._clock = context.workers, context.clock
         self._reader, self._background = context.reader, context.background
         # Peers whose last status reported a full disk, less than half of the reserve, or a nearly exhausted reserve.
         self._full_peers: set[str] = set()
         self._low_reserve_peers: set[str] = set()
         self._critical_reserve_peers: set[str] = set()
+        self._full_log_peers: set[str] = set()  # those of the full peers whose full disk holds the log
         self._peers_needing_snapshot: set[str] = set()  # they cannot acknowledge entries, whatever space they have
         self._is_witness_full = False  # it accepts no more chunks, although it may have space for the log
         # The inline bytes accepted so far, and the totals at which the next poll starts and writes wait for its result.
@@ -112,7 +116,7 @@ class FullDiskPolicy:
 
     @property
     def has_full_member(self) -> bool:
-        return bool(self._full_peers) or self._space.full
+        return bool(self._full_peers) or self._context.has_full_disk
 
     @property
     def accepted_inline_bytes(self) -> int:
@@ -122,7 +126,7 @@ class FullDiskPolicy:
     def require_space_for(self, command: Command, is_restore: bool = False) -> None:
         """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
         command, or Overloaded if the members' free space must be measured again first."""
-        if self._full_peers or self._space.full:
+        if self.has_full_member:
             needs_space = needs_free_space(command) and not self._may_use_reserve(command, is_restore)
             if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
@@ -194,19 +198,22 @@ class FullDiskPolicy:
         if not full:
             return None
         unreachable, table, majority = self.unreachable_peers(), self._reader.placement(), len(voters) // 2 + 1
-        may_use_reserve = bool(table.slots) or len(voters - full) >= majority
-        for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, self._peers_without_log())
+        full_logs = self._full_log_members()
+        may_use_reserve = bool(table.slots) or len(voters - full_logs) >= majority
+        without_space = self._low_reserve_members() if may_use_reserve else full_logs
+        for_log = voters.difference(without_space, self._peers_without_log())
         for_chunks = voters.difference(full, unreachable, table.draining)
         if table.witness:  # the replacement of a data node accepts chunks before it votes
             for_chunks |= witness.data_nodes(table, self._consensus.configuration) - self._full_members() - unreachable
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
-            where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
+            own_space = self._space if self._space.full else self._context.chunk_space
+            where = own_space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
             where = where.removesuffix(f". {FULL_DISK_ADVICE}")
             note = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
             if behind := self._peers_needing_snapshot - unreachable - full:
                 note += f", and {', '.join(sorted(behind))} cannot catch up without a state snapshot"
             return StorageFull(f"{where}{note}. {FULL_DISK_ADVICE}", outcome="not_applied")
-        if me not in self._members_too_full_to_lead(table):
+        if me not in full_logs or me not in self._members_too_full_to_lead(table):
             return None
         detail = f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space"
         return Unavailable(detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
@@ -234,18 +241,27 @@ class FullDiskPolicy:
         )
 
     def _full_members(self) -> set[str]:
-        return self._full_peers | {self._cluster.node_id} if self._space.full else self._full_peers
+        return self._full_peers | {self._cluster.node_id} if self._context.has_full_disk else self._full_peers
+
+    def _full_log_members(self) -> set[str]:
+        peers = self._full_log_peers
+        return peers | {self._cluster.node_id} if self._space.full else peers
 
     def _low_reserve_members(self) -> set[str]:
         peers = self._low_reserve_peers
         return peers | {self._cluster.node_id} if self._space.is_reserve_low else peers
 
     def _members_too_full_to_lead(self, table: Placement) -> set[str]:
-        return self._low_reserve_members() if table.slots else self._full_members()
+        if table.slots:
+            return self._low_reserve_members()
+        if self._space.full:  # a successor that lacks only space for chunks still accepts small files
+            return self._full_log_members()
+        return self._full_members()
 
     async def run_round(self) -> None:
         """Measure the local disk. On the leader, poll the peers and transfer the leadership if this disk is full."""
-        await self._workers.run(self._space.measure)
+        for space in self._context.spaces:
+            await self._workers.run(space.measure)
         if not self._consensus.is_leader:
             self._is_witness_full = False  # it may have freed its space by the time this node leads again
             self.polled_statuses = {}
@@ -262,11 +278,15 @@ class FullDiskPolicy:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
         accepted_bytes = self._accepted_bytes
         reported = await self._cluster.query_statuses()
-        statuses = {name: status and self._project_after_backlog(status) for name, status in reported.items()}
-        self.polled_statuses = {name: one for name, one in statuses.items() if one is not None}
-        self._schedule_next_poll(accepted_bytes, self.polled_statuses)
+        # These describe the disks that hold the log.
+        statuses = {
+            name: one and self._project_after_backlog(one.for_disk("metadata")) for name, one in reported.items()
+        }
+        projected = {name: one for name, one in statuses.items() if one is not None}
+        self._schedule_next_poll(accepted_bytes, projected)
+        self.polled_statuses = projected | {name: one for name, one in reported.items() if one and one.disks}
         name = witness.active_witness(self._reader.placement(), self._consensus.configuration)
-        status = statuses.get(name or "")
+        status = self.polled_statuses.get(name or "")
         self._is_witness_full = status is not None and not witness.free_bytes_for_chunks(status)
         del statuses[self._cluster.node_id]
 
@@ -275,7 +295,8 @@ class FullDiskPolicy:
                 name for name, status in statuses.items() if (name in before if status is None else applies(status))
             }
 
-        self._full_peers = matching_peers(self._full_peers, lambda status: status.full)
+        self._full_peers = matching_peers(self._full_peers, lambda status: status.full or status.for_disk("chunk").full)
+        self._full_log_peers = matching_peers(self._full_log_peers, lambda status: status.full)
         self._low_reserve_peers = matching_peers(self._low_reserve_peers, _is_reserve_low)
         self._critical_reserve_peers = matching_peers(
             self._critical_reserve_peers, lambda status: status.reserve_critical

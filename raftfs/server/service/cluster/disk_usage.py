@@ -19,6 +19,7 @@ from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.common import paths
+from raftfs.common.disk.space import Space
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs.models import PrunedHistory
 from raftfs.models.monitoring import BucketHistory, DiskUse, MemberUsage
@@ -31,7 +32,7 @@ from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
 from raftfs.server.state.reads.chunks import chunks_in_slot
 from raftfs.server.state.reads.housekeeping import read_cluster_settings
-from raftfs.server.state.space_usage import HistoryBytes, Holder, count_dead_pack_bytes, measure_held_bytes
+from raftfs.server.state.space_usage import DiskContent, HistoryBytes, Holder, count_dead_pack_bytes, measure_held_bytes
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.version_tables.pruned_histories import load_pruned_histories
 
@@ -61,11 +62,20 @@ _LABELS: Final = {
     "metadata": "database and Raft log",
     "other": "other data on the disk",
 }
+_ADVICE_PREFIXES: Final = {
+    DiskContent.ALL: "",
+    DiskContent.CHUNKS: "on the chunk disk, ",
+    DiskContent.INLINE: "on the metadata disk, ",
+}
+
+
+class _DiskUses(NamedTuple):
+    sizes: Counter[str]  # by the keys of _LABELS
+    shared_files: disk_advice.SharedFiles
 
 
 class _Measurement(NamedTuple):
-    sizes: Counter[str]  # by the keys of _LABELS
-    shared_files: disk_advice.SharedFiles
+    disks: dict[DiskContent, _DiskUses]
     histories: dict[str, HistoryBytes]
     is_estimate: bool
     started_s: float
@@ -84,6 +94,10 @@ class DiskUsageMeter:
         list_buckets_at_risk: Callable[[], list[str]],
     ) -> None:
         self._context = context
+        if context.chunk_space is context.space:
+            self._spaces = {DiskContent.ALL: context.space}
+        else:
+            self._spaces = {DiskContent.INLINE: context.space, DiskContent.CHUNKS: context.chunk_space}
         self._cluster = cluster
         self._store = store
         self._thread = thread
@@ -141,51 +155,58 @@ class DiskUsageMeter:
         latest = self._latest
         if latest is None:
             return MemberUsage(id=me, unknown="it is still measuring; ask again in a minute")
-        histories = self._report_histories(latest)
-        advice = []
-        if self._is_low_on_space:
-            config = self._context.config
-            collection_s = config.chunk_grace_s + config.collect_period_s
-            advice = disk_advice.advise(latest.sizes, latest.shared_files, collection_s, histories)
+        sizes = sum((uses.sizes for uses in latest.disks.values()), Counter[str]())
+        metadata_space = self._spaces.get(DiskContent.INLINE)
         return MemberUsage(
             id=me,
-            uses=[DiskUse(kind=kind, label=label, bytes=latest.sizes[kind]) for kind, label in _LABELS.items()],
-            histories=histories,
-            free_bytes=self._context.space.free_bytes,
+            uses=[DiskUse(kind=kind, label=label, bytes=sizes[kind]) for kind, label in _LABELS.items()],
+            histories=self._report_histories(latest, list(self._spaces)),
+            free_bytes=self._context.chunk_space.free_bytes,
+            metadata_free_bytes=None if metadata_space is None else metadata_space.free_bytes,
             is_estimate=latest.is_estimate,
             age_s=round(self._context.clock.monotonic() - latest.started_s),
-            advice=advice,
+            advice=[step for disk in self._spaces for step in self._advise(latest, disk)],
         )
 
-    def _report_histories(self, latest: _Measurement) -> list[BucketHistory]:
+    def _advise(self, latest: _Measurement, disk: DiskContent) -> list[str]:
+        if not _is_low(self._spaces[disk]):
+            return []
+        config = self._context.config
+        collection_s = config.chunk_grace_s + config.collect_period_s
+        uses = latest.disks[disk]
+        steps = disk_advice.advise(uses.sizes, uses.shared_files, collection_s, self._report_histories(latest, [disk]))
+        return [_ADVICE_PREFIXES[disk] + step for step in steps]
+
+    def _report_histories(self, latest: _Measurement, disks: Sequence[DiskContent]) -> list[BucketHistory]:
         largest = sorted(latest.histories.items(), key=lambda item: -item[1].stored)[: limits.USAGE_BUCKETS_MAX]
         return [
             BucketHistory(
-                bucket=name, bytes=one.stored, is_expendable=one.is_expendable, will_fill_disk=self._will_fill_disk(one)
+                bucket=name,
+                bytes=one.stored,
+                is_expendable=one.is_expendable,
+                will_fill_disk=any(self._will_fill_disk(one, disk) for disk in disks),
             )
             for name, one in largest
         ]
 
-    def _will_fill_disk(self, history: HistoryBytes) -> bool:
+    def _will_fill_disk(self, history: HistoryBytes, disk: DiskContent) -> bool:
         context = self._context
-        is_small = history.stored * 100 < context.space.total_bytes * limits.DOCTOR_HISTORY_DISK_PERCENTS_MIN
+        space = self._spaces[disk]
+        stored = disk.select(chunk_bytes=history.stored - history.inline, inline_bytes=history.inline)
+        is_small = stored * 100 < space.total_bytes * limits.DOCTOR_HISTORY_DISK_PERCENTS_MIN
         if history.is_expendable or is_small:
             return False
         # Deletions continue at their rate so far, and the history grows until the first of them expires.
         age_ms = max(1, context.consensus.clocks.time_ms() - history.first_deletion_ms)
         remaining_ms = context.reader.run_query(read_cluster_settings)["history_age_s"] * 1000 - age_ms
-        growth = history.stored_deleted * remaining_ms // age_ms
-        return max(growth, history.stored) > context.space.free_bytes - context.space.reserve_bytes
-
-    @property
-    def _is_low_on_space(self) -> bool:
-        space = self._context.space
-        return space.full or space.free_bytes * 100 < space.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN
+        deleted = history.stored_deleted * stored // max(1, history.stored)
+        growth = deleted * remaining_ms // age_ms
+        return max(growth, stored) > space.free_bytes - space.reserve_bytes
 
     def _is_measurement_due(self) -> bool:
         if self._latest is None:
             return True
-        times = _REST_TIMES_WHEN_LOW if self._is_low_on_space else _REST_TIMES
+        times = _REST_TIMES_WHEN_LOW if any(map(_is_low, self._spaces.values())) else _REST_TIMES
         return self._context.clock.monotonic() >= self._latest.started_s + times * self._latest.cost_s
 
     async def _measure(self) -> None:
@@ -200,24 +221,27 @@ class DiskUsageMeter:
         started_s = context.clock.monotonic()
         started_cpu_s = time.thread_time()
         held = measure_held_bytes(reader, self._store.has)
-        by_holders = held.chunks + held.inline
-        sizes = Counter[str]()
-        for holders, size in by_holders.items():
-            sizes[_use_of(holders)] += size
-        sizes["garbage"] += self._measure_unreferenced_chunks(reader, held.chunk_stride)
-
+        dead_chunk_bytes = self._measure_unreferenced_chunks(reader, held.chunk_stride)
         dead_pack_bytes = reader.run_query(count_dead_pack_bytes)
-        sizes["garbage"] += dead_pack_bytes
         state_files = [*context.config.data_dir.glob("state.db*"), *context.config.data_dir.glob("state.db-packs/*")]
         state_bytes = _total_size(state_files) - held.inline.total() - dead_pack_bytes
-        sizes["metadata"] = max(0, state_bytes) + _total_size(log_segments)
+        metadata_bytes = max(0, state_bytes) + _total_size(log_segments)
 
-        context.space.refresh()
-        sizes["other"] = max(0, context.space.total_bytes - context.space.free_bytes - sizes.total())
+        disks = {}
+        for disk, space in self._spaces.items():
+            by_holders = Counter[Holder]()
+            sizes = Counter[str]()
+            for holders in held.chunks + held.inline:
+                by_holders[holders] = disk.select(chunk_bytes=held.chunks[holders], inline_bytes=held.inline[holders])
+                sizes[_use_of(holders)] += by_holders[holders]
+            sizes["garbage"] += disk.select(chunk_bytes=dead_chunk_bytes, inline_bytes=dead_pack_bytes)
+            sizes["metadata"] = disk.select(chunk_bytes=0, inline_bytes=metadata_bytes)
+            space.refresh()
+            sizes["other"] = max(0, space.total_bytes - space.free_bytes - sizes.total())
+            disks[disk] = _DiskUses(sizes, _find_shared_files(by_holders))
         is_cheap = time.thread_time() - started_cpu_s < _UNCACHED_CPU_S_MAX
         return _Measurement(
-            sizes,
-            _find_shared_files(by_holders),
+            disks,
             held.histories,
             is_estimate=max(held.chunk_stride, held.inline_stride) > 1,
             started_s=started_s,
@@ -233,6 +257,10 @@ class DiskUsageMeter:
             if stored := self._store.digests_in_slot(slot):
                 total += sum(map(self._store.stored_bytes, stored - reader.run_query(chunks_in_slot, slot).keys()))
         return total * stride
+
+
+def _is_low(space: Space) -> bool:
+    return space.full or space.free_bytes * 100 < space.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN
 
 
 def _use_of(holders: Holder) -> str:

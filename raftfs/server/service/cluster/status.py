@@ -21,6 +21,7 @@ from raftfs.errors import RaftfsError
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.service.chunk_replication.backfill import Backfill
+from raftfs.server.service.cluster.disk_status import DiskKind, DiskStatus, list_separate_disks
 from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
@@ -43,7 +44,11 @@ _REMOVED: Final = (
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
-    """A member's response to the ``status`` request on the peer port."""
+    """A member's response to the ``status`` request on the peer port.
+
+    With two disks, the sizes are those of the chunk disk, from which every release computes capacity and placement.
+    ``reserve_low`` and ``reserve_critical`` concern the metadata disk, and ``full`` either one.
+    """
 
     applied_index: int
     commit_index: int
@@ -85,6 +90,20 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     delaying_readers: tuple[DelayingReader, ...] = ()
     unchecked_chunks: int | None = None  # see Shortfall; None from releases that do not report it
     unchecked_bytes: int | None = None
+    disks: tuple[DiskStatus, ...] = ()  # empty with a single disk, and from releases that do not report it
+
+    def for_disk(self, kind: DiskKind) -> NodeStatus:
+        """Return this status with the sizes and the flag ``full`` of the disk that stores this kind of data."""
+        disk = next((one for one in self.disks if one.kind == kind), None)
+        if disk is None:
+            return self
+        return msgspec.structs.replace(
+            self,
+            free_bytes=disk.free_bytes,
+            total_bytes=disk.total_bytes,
+            reserve_bytes=disk.reserve_bytes,
+            full=disk.full,
+        )
 
     @property
     def under_replicated_bytes(self) -> int | None:
@@ -118,6 +137,8 @@ class ClusterView:
         self._backfill, self._certificates, self._state_hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self._workers = context.workers
+        self._context = context
+        self._chunk_space = context.chunk_space
         self._started_s = context.clock.monotonic()
         self.has_open_files = False  # on any member, as of the last ``query_statuses``
         self._identity: str | None = None
@@ -220,10 +241,11 @@ class ClusterView:
             version=raftfs.__version__,
             time_ms=self._clock.wall_ms(),
             data_dir=str(self._config.data_dir),
-            free_bytes=self._space.free_bytes,
-            total_bytes=self._space.total_bytes,
-            reserve_bytes=self._space.reserve_bytes,
-            full=self._space.full,
+            free_bytes=self._chunk_space.free_bytes,
+            total_bytes=self._chunk_space.total_bytes,
+            reserve_bytes=self._chunk_space.reserve_bytes,
+            full=self._context.has_full_disk,
+            disks=[disk.to_report() for disk in list_separate_disks(self._context)],
             fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
             checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.readiness_checks()],
             certificates=[
@@ -278,6 +300,7 @@ class ClusterView:
             differs=None if status is None else _has_diverged(hashes, status),
             storage_fault=self.peer_storage_faults.get(member.id) if status is None else status.storage_fault,
             leaving=member.id in self._reader.placement().draining,
+            disks=[] if status is None else [disk.to_report() for disk in status.disks],
             **shared,
             **self.erasure.member_status_fields(member.id, is_reachable=status is not None),
         )
@@ -301,11 +324,11 @@ class ClusterView:
             format_max=FORMAT_VERSION,
             complete_index=self._backfill.backfilled_index,
             rejoining=self._consensus.rejoin_reason,
-            free_bytes=self._space.free_bytes,
-            full=self._space.full,
+            free_bytes=self._chunk_space.free_bytes,
+            full=self._context.has_full_disk,
             missing_bytes=None if missing is None else missing.bytes,
             lost_chunks=self._backfill.lost_chunk_count,
-            total_bytes=self._space.total_bytes,
+            total_bytes=self._chunk_space.total_bytes,
             term=self._consensus.term,
             traffic=self.traffic,
             hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (),
@@ -322,9 +345,10 @@ class ClusterView:
             erasure=self.erasure.local_report(applied, self._reader.run_query(load_erasure_log_indexes)),
             reserve_low=self._space.is_reserve_low,
             reserve_critical=self._space.is_reserve_critical,
-            reserve_bytes=self._space.reserve_bytes,
+            reserve_bytes=self._chunk_space.reserve_bytes,
+            disks=list_separate_disks(self._context),
             write_bytes_per_s=self.write_bytes_per_s,
-            headroom_bytes=self._space.headroom_bytes,
+            headroom_bytes=self._chunk_space.headroom_bytes,
             storage_fault=self.storage_fault,
             permission_problem=self.permission_problem(),
             has_open_files=self._holds.has_open_files,
@@ -383,7 +407,8 @@ class ClusterView:
         """A storage fault is part of this check, because clients know that a node which fails only it serves reads."""
         is_ready = not self._space.is_reserve_exhausted
         if self.storage_fault is None:
-            return is_ready, self._space.describe()
+            spaces = sorted(self._context.spaces, key=lambda space: space.full)  # the advice comes last
+            return is_ready, "; ".join(space.describe() for space in spaces)
         if self.has_healthy_data_node or not is_ready:
             return False, self.storage_fault
         return True, f"{self.storage_fault}; the node stays in service, because no other data node can store data"

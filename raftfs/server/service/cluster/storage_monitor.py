@@ -27,7 +27,7 @@ class StorageMonitor:
         self._consensus = context.consensus
         self._transport = context.transport
         self._reader = context.reader
-        self._space = context.space
+        self._spaces = {"chunk": context.chunk_space, "pack": context.space}
         self._clock = context.clock
         self._cluster = cluster
         self.monitored: list[WriteHealth] = []
@@ -41,7 +41,7 @@ class StorageMonitor:
 
     async def check_storage(self) -> None:
         for health in self.monitored:
-            health.run_round(is_disk_full=self._space.full)
+            health.run_round(is_disk_full=self._spaces[health.kind].full)
         fault = "; ".join(health.fault for health in self.monitored if health.fault is not None) or None
         if fault == self._cluster.storage_fault:
             return
@@ -93,7 +93,7 @@ class StorageMonitor:
         try:
             async with asyncio.timeout(limits.STORAGE_PROBE_S_MAX):
                 for health in self.monitored:
-                    if (error := await health.start_probe(write=not self._space.full)) is not None:
+                    if (error := await health.start_probe(write=not self._spaces[health.kind].full)) is not None:
                         raise Unavailable(f"this node cannot store data: {error}")
         except TimeoutError:
             raise Unavailable("this node's disk is slow") from None

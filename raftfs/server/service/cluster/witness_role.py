@@ -40,6 +40,7 @@ def fit_data_nodes(table: Placement, voters: frozenset[str], statuses: Mapping[s
 class WitnessRole:
     def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._consensus, self._reader, self._space = context.consensus, context.reader, context.space
+        self._chunk_space = context.chunk_space
         self._thread, self._clock, self._cluster = context.housekeeping, context.clock, cluster
         self._fit_rounds: dict[str, int] = {}  # data node → consecutive rounds in which it was fit to lead
         self._backoff = Backoff(limits.WITNESS_BACKOFF_S_MIN, limits.WITNESS_BACKOFF_S_MAX)
@@ -54,6 +55,7 @@ class WitnessRole:
     async def run_round(self) -> None:
         table = self._reader.placement()
         self._space.is_witness = table.witness == self._cluster.node_id
+        self._chunk_space.is_witness = self._space.is_witness
         if not (self._space.is_witness and self._consensus.is_leader):
             self._fit_rounds = {}
             return

@@ -20,6 +20,7 @@ class WriteHealth:
     """``kind`` names the storage in messages."""
 
     def __init__(self, kind: str, storage: TrackedStorage) -> None:
+        self.kind = kind
         self._subject = f"{kind} writes in {storage.directory}"
         self._storage = storage
         self._thread = WorkerThread(f"raftfs-{kind}-probe")

@@ -1,4 +1,7 @@
-"""Prunes expendable history on the leader: gathers the evidence for ``shortage_policy``, and carries out its cuts."""
+"""Prunes expendable history on the leader: gathers the evidence for ``shortage_policy``, and carries out its cuts.
+
+Single disks, chunk disks and metadata disks are judged separately, each by the bytes that such a disk stores.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
+from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection import shortage_policy
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
@@ -27,7 +31,8 @@ from raftfs.server.state.commands import NominatedVersion, Placement, PruneExpen
 from raftfs.server.state.history.expendable import count_names
 from raftfs.server.state.queries.protection import read_window_s
 from raftfs.server.state.rules import RULES
-from raftfs.server.state.space_usage import measure_expendable_histories
+from raftfs.server.state.space_usage import DiskContent, measure_expendable_histories
+from raftfs.server.state.storage.released_chunks import ChunkTurnover
 from raftfs.server.state.storage.repacking import count_reclaimable_bytes
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 
@@ -48,6 +53,22 @@ def _share_of_chunks(table: Placement, member: str) -> float:
     return sum(member in owners for owners in table.slots) / len(table.slots)
 
 
+def _select_disks(statuses: Mapping[str, NodeStatus], content: DiskContent) -> dict[str, NodeStatus]:
+    """Return the members that have a disk with this content, each with the figures of that disk."""
+    if content is DiskContent.ALL:
+        return {name: one for name, one in statuses.items() if not one.disks}
+    if content is DiskContent.INLINE:
+        return {name: one.for_disk("metadata") for name, one in statuses.items() if one.disks}
+    # A node outlives its chunk disk, on which pruning then frees nothing.
+    return {name: one.for_disk("chunk") for name, one in statuses.items() if one.disks and not one.storage_fault}
+
+
+def _is_stored_on(content: DiskContent, file_bytes: int) -> bool:
+    """Return True if a file of this size usually has its data on such a disk."""
+    usual = DiskContent.INLINE if file_bytes <= limits.INLINE_FILE_BYTES_MAX else DiskContent.CHUNKS
+    return content in (usual, DiskContent.ALL)
+
+
 class ExpendableHistoryPruner:
     """``thread`` is used for nothing else, because a search can take minutes."""
 
@@ -64,23 +85,24 @@ class ExpendableHistoryPruner:
         self._capacity = capacity
         self._retention = retention
         self._thread = thread
-        self._trends = DiskTrends()
+        self._trends = {content: DiskTrends() for content in DiskContent}
         self._observed_index = -1
-        self._pruned = deque[_PrunedData](maxlen=limits.EXPENDABLE_CANDIDATES_MAX)
-        self._at_risk: set[str] = set()
+        self._pruned = {content: deque[_PrunedData](maxlen=limits.EXPENDABLE_CANDIDATES_MAX) for content in DiskContent}
+        self._at_risk: dict[DiskContent, set[str]] = {}
         self._warn_until_s: dict[str, float] = {}  # by the name of a bucket that was pruned
         self._next_round_s = 0.0
         self._holds_expire_s = 0.0
 
     def list_buckets_at_risk(self) -> list[str]:
         """Return the buckets whose history this node is about to prune, or has been pruning."""
-        return sorted(self._at_risk | self._warn_until_s.keys())
+        return sorted(set(self._warn_until_s).union(*self._at_risk.values()))
 
     async def observe(self) -> None:
         """Runs separately from ``run_round``, so that a long search leaves no gap in the evidence."""
         now_s = self._context.clock.monotonic()
         self._warn_until_s = {name: until_s for name, until_s in self._warn_until_s.items() if until_s > now_s}
-        self._trends.record_space(now_s, self._capacity.polled_statuses, self._timing)
+        for content, trends in self._trends.items():
+            trends.record_space(now_s, _select_disks(self._capacity.polled_statuses, content), self._timing)
         await self._observe_turnover()  # also on a follower, which may lead next
 
     async def _observe_turnover(self) -> None:
@@ -89,8 +111,10 @@ class ExpendableHistoryPruner:
         if applied_index == self._observed_index:
             return
         counters = await consensus.run_between_entries(lambda machine: machine.space.chunk_turnover)
-        counters = counters._replace(added_bytes=counters.added_bytes + self._capacity.accepted_inline_bytes)
-        self._trends.record_turnover(self._context.clock.monotonic(), counters, self._timing)
+        for content, trends in self._trends.items():
+            added = content.select(chunk_bytes=counters.added_bytes, inline_bytes=self._capacity.accepted_inline_bytes)
+            released = content.select(chunk_bytes=counters.released_bytes, inline_bytes=0)
+            trends.record_turnover(self._context.clock.monotonic(), ChunkTurnover(added, released), self._timing)
         self._observed_index = applied_index
 
     @property
@@ -106,23 +130,34 @@ class ExpendableHistoryPruner:
     async def run_round(self) -> None:
         context = self._context
         if not context.consensus.is_leader or context.reader.applied_position().format < Since.EXPENDABLE_HISTORY:
-            self._at_risk = set()
+            self._at_risk = {}
             return
         started_s = context.clock.monotonic()
         if started_s < self._next_round_s:
             return
         self._next_round_s = started_s + context.config.collect_period_s
-        written = self._trends.list_writes(started_s)
+        for content in DiskContent:
+            if _select_disks(self._capacity.polled_statuses, content):
+                await self._relieve_disks(content)
+            else:
+                self._at_risk[content] = set()
+
+    async def _relieve_disks(self, content: DiskContent) -> None:
+        context = self._context
+        started_s = context.clock.monotonic()
+        written = self._trends[content].list_writes(started_s)
         growth_bytes_max = shortage_policy.forecast_writes(written, self._timing)
-        if not shortage_policy.may_be_at_risk(await self._describe_disks(), growth_bytes_max):
-            self._at_risk = set()
+        if not shortage_policy.may_be_at_risk(await self._describe_disks(content), growth_bytes_max):
+            self._at_risk[content] = set()
             return
         started_ms = context.consensus.clocks.time_ms()
-        samples = await self._thread.call(measure_expendable_histories)
-        histories = await context.workers.run(partial(self._summarize, samples, written, started_ms, self._timing))
+        samples = await self._thread.call(partial(measure_expendable_histories, disk=content))
+        histories = await context.workers.run(
+            partial(self._summarize, content, samples, written, started_ms, self._timing)
+        )
         duration_s = context.clock.monotonic() - started_s
-        disks = await self._describe_disks()
-        self._at_risk = shortage_policy.find_buckets_at_risk(disks, histories)
+        disks = await self._describe_disks(content)
+        self._at_risk[content] = shortage_policy.find_buckets_at_risk(disks, histories)
         cuts = shortage_policy.plan_cuts(disks, histories)
         rest_s = limits.EXPENDABLE_REST_TIMES * duration_s
         if any(disk.forecast_shortfall(2 * growth_bytes_max) for disk in disks):  # writers could outrun a long pause
@@ -131,26 +166,35 @@ class ExpendableHistoryPruner:
         for bucket in dict.fromkeys(cut.bucket for cut in cuts):
             choices = [self._select_oldest(samples[bucket], cut) for cut in cuts if cut.bucket == bucket]
             if oldest := max(choices, key=len):
-                await self._prune_bucket(bucket, oldest, histories)
+                await self._prune_bucket(content, bucket, oldest, histories)
 
-    async def _describe_disks(self) -> list[Disk]:
+    async def _describe_disks(self, content: DiskContent) -> list[Disk]:
         await self._observe_turnover()
         table = self._context.reader.placement()
-        responding = self._capacity.polled_statuses.keys() & self._context.consensus.configuration.voters
+        statuses = _select_disks(self._capacity.polled_statuses, content)
+        responding = statuses.keys() & self._context.consensus.configuration.voters
         shares = {member: _share_of_chunks(table, member) for member in responding}
         # All members have the same small files.
+        if content is DiskContent.INLINE:
+            shares = {member: 1.0 for member, share in shares.items() if share}
         in_packs = await self._thread.call(lambda reader: reader.run_query(count_reclaimable_bytes))
-        disks = self._trends.describe_disks(self._context.clock.monotonic(), shares, self._timing)
+        in_packs = content.select(chunk_bytes=0, inline_bytes=in_packs)
+        disks = self._trends[content].describe_disks(self._context.clock.monotonic(), shares, self._timing)
         return [disk._replace(garbage_bytes=disk.garbage_bytes + in_packs) for disk in disks]
 
     def _summarize(
-        self, samples: Mapping[str, list[Candidate]], written: list[Amount], now_ms: int, timing: Timing
+        self,
+        content: DiskContent,
+        samples: Mapping[str, list[Candidate]],
+        written: list[Amount],
+        now_ms: int,
+        timing: Timing,
     ) -> dict[str, History]:
         def to_amount(one: Candidate | _PrunedData) -> Amount:
             return Amount((now_ms - one.ended_ms) / 1000, one.size)
 
         ended = {bucket: list(map(to_amount, sample)) for bucket, sample in samples.items()}
-        for pruned in self._pruned:
+        for pruned in self._pruned[content]:
             if pruned.bucket in ended:
                 ended[pruned.bucket].append(to_amount(pruned))
         growth = shortage_policy.forecast_growths(ended, written, timing)
@@ -172,24 +216,33 @@ class ExpendableHistoryPruner:
             remaining -= one.size
         return selected
 
-    async def _prune_bucket(self, bucket: str, sample: list[Candidate], histories: Mapping[str, History]) -> None:
-        """Prune the bucket's history up to the end of ``sample``, unless the need passes."""
+    async def _prune_bucket(
+        self, content: DiskContent, bucket: str, sample: list[Candidate], histories: Mapping[str, History]
+    ) -> None:
+        """Prune the bucket's history up to the end of ``sample``, unless the need passes. Versions whose data is on
+        another disk stay."""
+        sampled = {pruning_order(one.version) for one in sample}
         unpruned = deque(sample)
         after = None
         self._holds_expire_s = 0.0
         while unpruned:
-            versions = await self._thread.call(partial(_find_versions, bucket=bucket, after=after, last=sample[-1]))
-            if not versions:
+            found = await self._thread.call(partial(_find_versions, bucket=bucket, after=after, last=sample[-1]))
+            if not found:
                 return
+            after = found[-1].version
+            versions = [
+                one.version
+                for one in found
+                if _is_stored_on(content, one.size) or pruning_order(one.version) in sampled
+            ]
             for batch in _split_into_batches(versions):
-                cuts = shortage_policy.plan_cuts(await self._describe_disks(), histories)
+                cuts = shortage_policy.plan_cuts(await self._describe_disks(content), histories)
                 if not cuts or not self._retention.may_delete_by_age:
                     return
                 await self._prune(bucket, batch, is_urgent=any(cut.is_urgent for cut in cuts))
-                after = batch[-1]
-                while unpruned and pruning_order(unpruned[0].version) <= pruning_order(after):
+                while unpruned and pruning_order(unpruned[0].version) <= pruning_order(batch[-1]):
                     one = unpruned.popleft()
-                    self._pruned.append(_PrunedData(bucket, one.ended_ms, one.size))
+                    self._pruned[content].append(_PrunedData(bucket, one.ended_ms, one.size))
 
     async def _prune(self, bucket: str, batch: list[NominatedVersion], *, is_urgent: bool) -> None:
         await self._publish_holds()
@@ -223,13 +276,11 @@ class ExpendableHistoryPruner:
         self._warn_until_s[bucket] = self._context.clock.monotonic() + limits.EXPENDABLE_WARNING_S
 
 
-def _find_versions(
-    reader: Reader, bucket: str, after: NominatedVersion | None, last: Candidate
-) -> list[NominatedVersion]:
+def _find_versions(reader: Reader, bucket: str, after: NominatedVersion | None, last: Candidate) -> list[Candidate]:
     """Return the next versions up to ``last``. After a clock was set back, an earlier one can have a later time."""
     found = find_oldest_candidates(reader, after, limits.EXPENDABLE_CANDIDATES_MAX, bucket)
     end = pruning_order(last.version)
-    return [one.version for one in found if pruning_order(one.version) <= end and one.ended_ms <= last.ended_ms]
+    return [one for one in found if pruning_order(one.version) <= end and one.ended_ms <= last.ended_ms]
 
 
 def _split_into_batches(versions: Iterable[NominatedVersion]) -> Iterator[list[NominatedVersion]]:

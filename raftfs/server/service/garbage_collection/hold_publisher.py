@@ -166,7 +166,7 @@ class HoldPublisher:
 
     def _is_cluster_full(self, statuses: _Statuses) -> bool:
         """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
-        if self._context.space.full:
+        if self._context.has_full_disk:
             return True
         voters = self._context.consensus.configuration.voters
         full = [status.full for name, status in statuses.items() if status is not None and name in voters]

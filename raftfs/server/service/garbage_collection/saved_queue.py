@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from raftfs.common.disk import fsync
+from raftfs.common.disk.space import Space
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.server.chunks import DIGEST_BYTES, ChunkStore, hash_chunk
 from raftfs.server.chunks.garbage_queue import QueueContents
@@ -39,9 +40,9 @@ def queue_released_chunks(store: ChunkStore, machine: StateMachine) -> None:
     store.garbage.add(QueueContents(released.digests, sorted(released.slots)))
 
 
-def save_queue(data_dir: Path, store: ChunkStore, machine: StateMachine) -> None:
+def save_queue(data_dir: Path, store: ChunkStore, machine: StateMachine, space: Space | None = None) -> None:
     """Save the queue of a node that has stopped applying entries and storing chunks. A failure is only logged."""
-    if store.full:  # the log and the database need the reserve
+    if space is not None and space.full:  # the log and the database need the reserve
         return
     path = data_dir / QUEUE_FILE
     queue_released_chunks(store, machine)

@@ -17,6 +17,12 @@ function historyRows(members) {
   return [...buckets].map(bucket => [`… of which in ${bucket}`, ...sizes.map(ofMember => ofMember.get(bucket) ?? "Unknown")]);
 }
 
+function metadataDiskRows(members) {
+  const sizes = members.map(member => member.metadata_free_bytes ?? null);
+  if (sizes.every(size => size === null)) return [];
+  return [["Free on the metadata disk", ...sizes.map(size => size === null ? "Same disk" : formatBytes(size))]];
+}
+
 function usageTable(members) {
   const bytesOf = (member, kind) => member.uses.find(use => use.kind === kind)?.bytes ?? 0;
   const shown = members[0].uses.filter(({kind}) => SHOWN_IF_EMPTY.includes(kind) || members.some(member => bytesOf(member, kind)));
@@ -26,6 +32,7 @@ function usageTable(members) {
       ...kind === "history" ? historyRows(members) : [],
     ]),
     ["Free, including the reserve", ...members.map(member => formatBytes(member.free_bytes))],
+    ...metadataDiskRows(members),
   ]);
 }
 

@@ -35,13 +35,16 @@ export const witnessFigures = ({free_bytes: free, outage_s: seconds}) => [
   ["Estimated to last", seconds === null && free ? "no recent writes" : formatOrUnknown(seconds, formatSeconds)],
 ];
 
+function diskMeter({free_bytes: free, total_bytes: total}, label, suffix = "") {
+  return make("span", {class: "disk"},
+    make("meter", {min: 0, max: 1, high: 0.85, optimum: 0, value: (total - free) / total, "aria-label": label}),
+    make("span", {}, `${formatBytes(free)} free of ${formatBytes(total)}${suffix}`));
+}
+
 export function diskUsage(member) {
   if (member.free_bytes === null || !member.total_bytes) return null;
-  const used = member.total_bytes - member.free_bytes;
-  const text = `${formatBytes(member.free_bytes)} free of ${formatBytes(member.total_bytes)}`;
-  return make("span", {class: "disk"},
-    make("meter", {min: 0, max: 1, high: 0.85, optimum: 0, value: used / member.total_bytes, "aria-label": `Disk usage of ${member.id}`}),
-    make("span", {}, text));
+  if (!member.disks?.length) return diskMeter(member, `Disk usage of ${member.id}`);
+  return make("span", {}, member.disks.map(disk => diskMeter(disk, `Usage of the ${disk.kind} disk of ${member.id}`, ` (${disk.kind} disk)`)));
 }
 
 const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
