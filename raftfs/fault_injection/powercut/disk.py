@@ -17,6 +17,7 @@ from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 from raftfs.testing.processes import raftfs_environment
 
 REPLY_S_MAX: Final = 60.0
+_CHANGES_PER_INNER_CHANGE: Final = 4  # the log is busier than the chunks, and either disk should be cut first at times
 
 
 def require_root_and_fuse() -> None:
@@ -104,13 +105,16 @@ class PowerCutDisk:
 
     def power_off(self) -> None:
         """Discard or tear the data that is not durable, and unmount. The disk can then be powered on again."""
+        self._save_surviving_files()
+        self._reap_and_unmount()
+
+    def _save_surviving_files(self) -> None:
         self.cut_power()
         after = self._trees_dir / f"{self.cycle + 1:04d}"
         self._send_command(f"survive {after} {self._seed}/{self.cycle}")
         reply = self._wait_for_reply("survived")
         del reply["survived"]
         self.last_stats = reply
-        self._reap_and_unmount()
         self.cycle += 1
 
     def delete_old_cycle_dirs(self, keep: int) -> None:
@@ -167,3 +171,37 @@ class PowerCutDisk:
                 raise CannotRun(f"the file system of {self.mountpoint} gives no answer ({key}); see what it printed")
             self._replies = [one for one in self._replies if one is not found]
             return dict(found)
+
+
+class PowerCutDiskPair(PowerCutDisk):
+    """A disk with a second one mounted at ``inner_path`` below it. One loses its power first, and the other keeps
+    working until ``power_off``."""
+
+    def __init__(self, mountpoint: Path, trees: Path, seed: str, inner_path: str = "data/chunks") -> None:
+        super().__init__(mountpoint, trees, seed)
+        (self.files_dir_at_power_on / inner_path).mkdir(parents=True)
+        self._inner = PowerCutDisk(mountpoint / inner_path, trees.with_name(f"{trees.name}-inner"), f"{seed}/inner")
+        self._inner._was_cut = self._was_cut
+
+    def power_on(self) -> None:
+        super().power_on()
+        self._inner.power_on()
+
+    def cut_power_after_changes(self, changes: int) -> None:
+        super().cut_power_after_changes(changes)
+        self._inner.cut_power_after_changes(max(1, changes // _CHANGES_PER_INNER_CHANGE))
+
+    def power_off(self) -> None:
+        # Unmounting the outer disk ends the inner one. Until then, the path to the inner disk can hang.
+        self._inner._save_surviving_files()
+        super().power_off()
+        self._inner.close()
+        self.last_stats = {name: count + self._inner.last_stats[name] for name, count in self.last_stats.items()}
+
+    def delete_old_cycle_dirs(self, keep: int) -> None:
+        super().delete_old_cycle_dirs(keep)
+        self._inner.delete_old_cycle_dirs(keep)
+
+    def close(self) -> None:
+        super().close()
+        self._inner.close()

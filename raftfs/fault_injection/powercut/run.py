@@ -23,7 +23,7 @@ from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, SMALL_LOG_OPTIONS, ServerProcesses
 from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
-from raftfs.fault_injection.powercut.disk import PowerCutDisk, require_root_and_fuse
+from raftfs.fault_injection.powercut.disk import PowerCutDisk, PowerCutDiskPair, require_root_and_fuse
 from raftfs.server.consensus.log.term_file import TermFile
 
 NODES: Final = ("n1", "n2", "n3")
@@ -44,7 +44,8 @@ _LOG_LINES_SHOWN_MAX: Final = 3
 @dataclass(frozen=True)
 class PowerCutOptions:
     """The options of a power cut run. ``folder``, ``keep`` and ``node_script`` work as in the nemesis's options. With
-    ``move_chunks``, chunks are stored on two of the nodes and move between nodes during the run."""
+    ``move_chunks``, chunks are stored on two of the nodes and move between nodes during the run. With
+    ``chunk_disks``, each node has a second disk for them."""
 
     seed: int
     rounds: int = 20
@@ -53,6 +54,7 @@ class PowerCutOptions:
     keep: bool = False
     node_script: Path | None = None
     move_chunks: bool = False
+    chunk_disks: bool = False
 
 
 def run(options: PowerCutOptions) -> Report:
@@ -62,8 +64,9 @@ def run(options: PowerCutOptions) -> Report:
     claim = RunIdReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-powercut-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
+    disk_type = PowerCutDiskPair if options.chunk_disks else PowerCutDisk
     disks = {
-        name: PowerCutDisk(claim.directory / name, folder / "disks" / name, f"{options.seed}/{name}") for name in NODES
+        name: disk_type(claim.directory / name, folder / "disks" / name, f"{options.seed}/{name}") for name in NODES
     }
     try:
         network = NamespaceNetwork(claim.run_id, [*NODES, *FRONTENDS])

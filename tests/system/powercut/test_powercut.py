@@ -45,6 +45,13 @@ def test_power_cuts_lose_nothing_while_chunks_move(tmp_path: Path) -> None:
     assert report.verdict == "clean", report.complaints
 
 
+def test_power_cuts_lose_nothing_with_separate_chunk_disks(tmp_path: Path) -> None:
+    report = run(PowerCutOptions(SEED + 2, rounds=5, folder=tmp_path, chunk_disks=True))
+    print(*report.schedule, sep="\n")
+    assert report.verdict == "clean", report.complaints
+    assert any(tmp_path.glob("disks/n1-inner/*/??/*")), "no chunk has reached the second disk"
+
+
 @pytest.mark.parametrize("name", PLANTED)
 def test_power_cuts_catch_a_node_that_skips_an_fsync(name: str, tmp_path: Path) -> None:
     for seed in range(1, 6):  # the timing of cuts is random, so it may take more than one run
