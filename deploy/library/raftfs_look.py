@@ -197,8 +197,12 @@ hidden_from_backup:
   description: The same for the backup service, which may use other directories of the data disk.
   type: str
   returned: always
+chunk_disk:
+  description: The separate disk at chunks/ in the data directory; empty if there is none.
+  type: dict
+  returned: always
 disk_bytes:
-  description: Size of the file system that holds the data directory, or that will hold it.
+  description: Size of the file system that holds the chunks, or that will hold them.
   type: int
   returned: always
 """
@@ -265,7 +269,8 @@ def main() -> None:
         # A disk that is mounted late would cover a hidden directory below its mount point.
         hidden=first_unneeded([given["data_mount"], given["data_dir"]], needed),
         hidden_from_backup=first_unneeded([given["data_dir"]], [*needed, given["backup_dir"]]),
-        disk_bytes=_disk_bytes(given["data_dir"]),
+        chunk_disk=find_chunk_disk(Path(given["data_dir"]), [*needed, given["backup_dir"]]),
+        disk_bytes=_disk_bytes(os.path.join(given["data_dir"], "chunks")),
         **_system(),
     )
 
@@ -277,6 +282,23 @@ def first_unneeded(directories: list[str], needed: list[str]) -> str:
         if not any(path.is_relative_to(Path(directory).resolve()) for path in paths):
             return directory
     return ""
+
+
+def find_chunk_disk(data_dir: Path, needed: list[str]) -> dict[str, object]:
+    """Describe a mount or symbolic link at ``chunks/``. The node has written the two labels if it has used one."""
+    chunks = data_dir / "chunks"
+    lacks_label = os.path.exists(data_dir / "chunk-disk.json") and not os.path.exists(chunks / "owner.json")
+    is_link = os.path.islink(chunks)
+    if lacks_label or (is_link and not os.path.exists(chunks)):
+        return {"is_missing": True}
+    if not is_link and not os.path.ismount(chunks):
+        return {}
+    path = chunks.resolve()
+    return {
+        "path": str(path),
+        "mount": str(next(one for one in (path, *path.parents) if os.path.ismount(one))),
+        "hidden": first_unneeded([str(path)], needed) if is_link else "",  # a mount is hidden with the data directory
+    }
 
 
 def _disk_bytes(path: str) -> int:

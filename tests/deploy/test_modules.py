@@ -128,3 +128,18 @@ def test_directory_that_a_service_needs_is_not_hidden(tmp_path, needed, hidden):
     directories = ["", f"{tmp_path}/disk", f"{tmp_path}/disk/data"]
     found = module("look")["first_unneeded"](directories, [f"{tmp_path}/{needed}"])
     assert found.removeprefix(f"{tmp_path}/") == hidden
+
+
+def test_a_linked_chunk_disk_is_found_unless_it_is_missing(tmp_path):
+    find = module("look")["find_chunk_disk"]
+    disk = tmp_path / "disk"
+    assert find(tmp_path, []) == {}
+    (tmp_path / "chunks").symlink_to(disk)
+    assert find(tmp_path, []) == {"is_missing": True}
+    disk.mkdir()
+    assert find(tmp_path, [])["hidden"] == str(disk)
+    assert find(tmp_path, [f"{disk}/backups"])["hidden"] == ""
+    (tmp_path / "chunk-disk.json").touch()
+    assert find(tmp_path, []) == {"is_missing": True}
+    (disk / "owner.json").touch()
+    assert find(tmp_path, [])["path"] == str(disk)

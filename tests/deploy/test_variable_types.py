@@ -340,3 +340,21 @@ def test_private_gateway_is_scraped_on_loopback(tmp_path: Path) -> None:
     output = play(tmp_path, hosts, [{"ansible.builtin.template": template}], gateways=["n1"])
     assert "failed=0" in output, output
     assert '["127.0.0.1:7410"]' in (tmp_path / "scrape.yml").read_text()
+
+
+@pytest.mark.deep
+def test_linked_chunk_disk_is_writable_for_the_node_and_hidden_from_a_frontend(tmp_path: Path) -> None:
+    seen = {"chunk_disk": {"path": "/srv/hdd/n1", "mount": "/srv/hdd", "hidden": "/srv/hdd/n1"}}
+    tasks = [
+        {
+            "ansible.builtin.template": {
+                "src": f"{ROLES}/raftfs/templates/raftfs-{name}.service.j2",
+                "dest": f"{tmp_path}/{name}",
+            }
+        }
+        for name in ("node", "frontend")
+    ]
+    output = play(tmp_path, {"n1": {"raftfs_seen": seen}}, tasks)
+    assert "failed=0" in output, output
+    assert {"After=srv-hdd.mount", "ReadWritePaths=-/srv/hdd/n1"} <= set((tmp_path / "node").read_text().splitlines())
+    assert "\nInaccessiblePaths=-/srv/hdd/n1\n" in (tmp_path / "frontend").read_text()

@@ -19,6 +19,7 @@ from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_p
 _SURVIVOR, _LOST, _WITNESS = "n1", "n2", "n3"
 _MACHINES: Final = {_SURVIVOR: "w1", _LOST: "w2", _WITNESS: "w3", "f1": "w1"}
 _SPARE: Final = "w4"
+_CHUNK_DISK: Final = "/srv/hdd"
 _WITNESS_BYTES: Final = 192 * 2**20
 _MORE_THAN_FITS: Final = _WITNESS_BYTES // CHUNK_BYTES + 1
 """A number of large files, each of which is one chunk."""
@@ -40,6 +41,7 @@ async def outage_and_replacement(trial: Scenario) -> None:
             PhaseSpec("lead", "witness: leadership is handed to a data node", steps.hand_over),
             PhaseSpec("outage", "witness: a data node is lost, and the witness fills up", steps.lose_data_node),
             PhaseSpec("replace", "witness: replacement of the data node", steps.replace_data_node),
+            PhaseSpec("chunks", "witness: the new chunk disk comes late", steps.delay_chunk_disk),
             PhaseSpec("read", "witness: power off of the other data node", steps.read_without_survivor),
         ]
     )
@@ -110,13 +112,16 @@ class _Steps:
         await trial.wait_for_writes()
 
     async def replace_data_node(self, trial: Scenario) -> None:
-        """Replace the lost machine while the witness is full, which then evicts the replicas that it has stored."""
+        """Replace the lost machine while the witness is full, which then evicts the replicas that it has stored. The
+        new machine has a separate chunk disk, which belongs to root."""
         site, hosts = trial.site, trial.example / "hosts.yml"
         address = site.machine(_LOST).address
         site.assign(_LOST, _SPARE)
         hosts.write_text(hosts.read_text().replace(address, site.machine(_LOST).address))
         site.cluster.wipe_counts[_LOST] += 1
         trial.workload.reconnect()
+        mount = f"mount --mkdir -t tmpfs -o size=2g,mode=0755 tmpfs {_CHUNK_DISK}"
+        await site.run(_LOST, f"{mount} && mkdir -m 700 {_CHUNK_DISK}/lost+found && ln -s {_CHUNK_DISK} {DATA}/chunks")
         await site.play_example(trial.example, "replace_node.yml", raftfs_replace=_LOST, raftfs_node_settings=_SETTINGS)
         own = {hash_chunk(data).hex() for data in self.files.values()}
 
@@ -124,6 +129,19 @@ class _Steps:
             return own.isdisjoint(await _list_chunks(trial, _WITNESS))
 
         await trial.wait_until("the witness has evicted its replicas", has_evicted)
+        await site.wait_healthy()
+
+    async def delay_chunk_disk(self, trial: Scenario) -> None:
+        site = trial.site
+        await site.run(_LOST, "systemctl show --property=After raftfs-node | grep srv-hdd.mount")
+        unmount = f"mount --mkdir --bind {_CHUNK_DISK} /mnt/away && umount {_CHUNK_DISK}"
+        await site.run(_LOST, f"systemctl stop raftfs-node && {unmount} && systemctl start --no-block raftfs-node")
+
+        async def has_explained() -> bool:
+            return "The chunk disk is not mounted" in await site.run(_LOST, "journalctl --identifier=sh")
+
+        await trial.wait_until("the unit reports the missing disk", has_explained)
+        await site.run(_LOST, f"mount --bind /mnt/away {_CHUNK_DISK} && umount /mnt/away")
         await site.wait_healthy()
 
     async def read_without_survivor(self, trial: Scenario) -> None:
@@ -149,7 +167,7 @@ class _Steps:
 
 async def _list_chunks(trial: Scenario, name: str) -> set[str]:
     """Return the digests of the chunks on a member's disk."""
-    found = f"find {DATA}/chunks -ignore_readdir_race -path '*/chunks/??/*' -printf '%f\\n'"
+    found = f"find {DATA}/chunks/ -ignore_readdir_race -path '*/chunks/??/*' -printf '%f\\n'"
     return {*(await trial.site.run(name, found)).split()}
 
 

@@ -1,11 +1,12 @@
 ---
-- name: Set the owner of the data directory
+- name: Set the owner of the data directory and of a chunk disk
   ansible.builtin.file:
-    path: "{{ raftfs_data_dir }}"
+    path: "{{ item }}"
     state: directory
     owner: "{{ raftfs_owner_now }}"
     group: "{{ raftfs_owner_now }}"
     mode: "0700"
+  loop: "{{ [raftfs_data_dir, raftfs_seen.chunk_disk.path | default('')] | select | list }}"
   vars: # in check mode, the user may not exist yet
     raftfs_owner_now: "{{ omit if ansible_check_mode and raftfs_account is changed else raftfs_user }}"
 

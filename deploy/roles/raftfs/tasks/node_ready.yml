@@ -3,6 +3,14 @@
 - name: Check the data disk
   ansible.builtin.import_tasks: mount.yml
 
+- name: Check that the chunk disk is mounted
+  ansible.builtin.assert:
+    that: not raftfs_seen.chunk_disk.is_missing | default(false)
+    fail_msg: >-
+      On {{ inventory_hostname }}, the chunk disk is not mounted at {{ raftfs_data_dir }}/chunks. Mount it. If it is lost,
+      see "Replace a failed disk" in docs/operations/disks.md.
+    quiet: true
+
 - name: Gather the current state of the node
   ansible.builtin.import_tasks: survey.yml
 
