@@ -78,6 +78,7 @@ EVENT_KINDS: Final = {
     "at rest: break a link": "without other faults: the link of the leader and a follower is cut",
     "at rest: kill the leader": "without other faults: the leader is killed",
     "at rest: silence the leader": "without other faults: the leader is cut off",
+    "at rest: crash while voting": "without other faults: the power fails while votes are being written",
     "at rest: deliver an old answer": "without other faults: an old acknowledgement reaches a leader",
     "at rest: removed members are quiet": "without other faults: removed members still run",
 }

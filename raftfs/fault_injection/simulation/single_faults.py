@@ -1,4 +1,4 @@
-"""Single faults in an otherwise healthy cluster: a broken link, a dead leader or an isolated leader.
+"""Single faults in an otherwise healthy cluster: a broken link, a dead or isolated leader, or a power cut.
 
 With virtual time and no other faults, the correct reaction and its timing are known exactly.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import closing
 from typing import Any, Final
 
 from raftfs.config import RaftTimes
@@ -17,11 +18,13 @@ from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import encode_batch
+from raftfs.server.consensus.log.term_file import TermFile
 
 _SETTLE_S: Final = 3.0
 _OBSERVATION_S: Final = 3.0
 _BROKEN_LINK_S: Final = 1.5
 _MINORITY_SIZE: Final = 2
+_VOTING_SLOWNESS: Final = 300.0  # a write takes up to 0.6 s
 _SLACK_S: Final = 0.1  # the time that a node may take to notice a deadline
 
 
@@ -48,6 +51,7 @@ class SingleFaultScenarios:
             "break_a_link": self._cut_leader_follower_link,
             "kill_the_leader": self._kill_the_leader,
             "silence_the_leader": self._isolate_the_leader,
+            "crash_while_voting": self._crash_while_voting,
         }
         if len(self._nodes) > _MINORITY_SIZE + 2:
             scenarios["deliver_an_old_answer"] = self._deliver_a_stale_ack
@@ -118,6 +122,28 @@ class SingleFaultScenarios:
             raise Violation("check-quorum", f"{leader.name} leads on without a quorum")
         self._network.heal_links(cut)
 
+    async def _crash_while_voting(self) -> None:
+        """Start an election, and cut the voters' power around the time at which their slow disks store the votes. If
+        the candidate has won, a majority must remember the term."""
+        leader = self._leader()
+        candidate = self._nodes[self._rng.choice(self._follower_names(leader))]
+        voters = [self._nodes[name] for name in self._follower_names(candidate)]
+        for voter in voters:
+            assert voter.process is not None
+            voter.process.slowness = _VOTING_SLOWNESS
+        assert leader.process is not None
+        leader.process.spawn(leader.consensus.transfer_leadership(timeout_s=1.0, to=candidate.name))
+        await asyncio.sleep(self._rng.uniform(0, self._election_timeout_min_s))
+        won_term = candidate.consensus.term if candidate.consensus.is_leader else 0
+        for node in (*voters, candidate):
+            node.crash(power=True)
+        remembering = [node.name for node in self._nodes.values() if _stored_term(node) >= won_term]
+        if 2 * len(remembering) <= len(self._nodes):
+            raise Violation("durable votes", f"{candidate.name} won term {won_term}, which only {remembering} remember")
+        for node in (*voters, candidate):
+            node.start()
+        await asyncio.sleep(_SETTLE_S)
+
     async def _deliver_a_stale_ack(self) -> None:
         """Deliver a follower's old acknowledgement after the leader was deposed, had its log overwritten, and was
         re-elected. The acknowledgement must not count. Needs five nodes, so that these two are a minority."""
@@ -143,6 +169,11 @@ class SingleFaultScenarios:
         self._network.inject_forged_message(near, leader.name, m.encode(stale_ack))
         await asyncio.sleep(_SLACK_S)
         self._network.heal_links(mute)
+
+
+def _stored_term(node: SimNode) -> int:
+    with closing(TermFile(node.machine.disk.root / "journal" / "term", read_only=True)) as file:
+        return file.term
 
 
 async def _run_in_node_process(node: SimNode, work: Coroutine[Any, Any, object]) -> None:

@@ -110,8 +110,9 @@ class ConsensusStatus(msgspec.Struct, frozen=True):
     """This node's view of the Raft group at one moment."""
 
     term: int
+    """the newest term that is durable on this node, so that no crash can lower it"""
     leader_id: str | None
-    """the last known leader of ``term``, even if it has become silent"""
+    """the last known leader, even if it has become silent"""
     is_leader: bool
     commit_index: int
     applied_index: int

@@ -41,6 +41,7 @@ class NodeBuilder:
         self.data_dir, self.now_ms = data_dir, 1_000
         self._journal = Journal(data_dir / "journal")
         self._journal.setCurrentTerm(TERM, "n2")
+        self._journal.hard_state.flush()
         self._state = StateMachine(data_dir / "state.db")
         self.chunks = ChunkStore(data_dir / "chunks")
 

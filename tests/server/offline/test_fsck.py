@@ -66,6 +66,7 @@ def node(tmp_path: Path) -> Path:
         if index <= APPLIED:
             state.apply(index, 3, [] if held else [encode(Envelope(MakeDirectory(f"/d{index}"), index))], held)
     journal.setCurrentTerm(7, "n3")
+    journal.hard_state.flush()
     journal.close()
     state.wal.checkpoint()
     state.close()

@@ -138,6 +138,8 @@ class Oracle:
         is_leader = raft.state.is_leader
         if is_leader and raft.max_applicable_index > self._checked_commits.get(node.label, 0):
             self._check_commit_durability(node.label, raft)
+        if not journal.hard_state.is_durable:
+            return  # a crash may still undo its term, of which no other node knows
         if last is not None and is_leader == last[1] and not node.take_journal_dirty_flag():
             return
         now = raft.state.term, is_leader, journal.last_index, journal.last_term
@@ -163,6 +165,8 @@ class Oracle:
 
     def _check_rejoin_follows_rollback(self, node: SimNode) -> None:
         """Check that a node starts the rejoin protocol only after its disk was rolled back, and at most once."""
+        if not node.consensus._journal.hard_state.is_durable:
+            return  # a crash may still undo the start or the end of the rejoin
         if node.consensus._raft.rejoin.stage is None:
             if node.rollback_status == "rejoining":
                 node.rollback_status = None

@@ -31,6 +31,7 @@ from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, SHO
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
 from raftfs.server.consensus.core.elections import ElectionTimer
+from raftfs.server.consensus.core.outbox import Outbox
 from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.core.raft import Raft
@@ -49,6 +50,13 @@ class AcksBeforeDurable(Raft):
 
     def _cap_at_durable_index(self, index: int) -> int:
         return index
+
+
+class SendsBeforeTermIsDurable(Outbox):
+    """Planted bug: votes and acknowledgements are sent while the term is still being written (consensus.md, rule 1)."""
+
+    def send(self, peer: str, message: m.Message) -> None:
+        self._emit(peer, message)
 
 
 class IgnoresRollbacks(RollbackDetector):
@@ -437,6 +445,14 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     ),
     "rule 1: acknowledgements before durability": PlantedBugCase(
         BugSpec(MemberComponents(raft=AcksBeforeDurable), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 200
+    ),
+    "rule 1: votes before durability": PlantedBugCase(
+        BugSpec(
+            MemberComponents(raft=partial(Raft, outbox=SendsBeforeTermIsDurable)),
+            single_fault="crash_while_voting",
+            nodes=3,
+        ),
+        20,
     ),
     "rule 2: matching entries are truncated": PlantedBugCase(
         _raft_bug(TruncatesMatchingEntries, "break_wire", "kill"), 200, MemberComponents(raft=ResendsOldEntries)

@@ -67,7 +67,7 @@ class ClusterRoutes(RouteGroup):
             "cluster_id": cluster.cluster_id,
             "identity": cluster.identity,
             "leader": cluster.leader,
-            "term": self.service.context.consensus.term,
+            "term": self.service.context.consensus.status().term,
             "node": cluster.node_id,
             "members": cluster.members,
         }

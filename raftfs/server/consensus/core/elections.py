@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from raftfs.limits import LATE_TIMES, LATE_WAITS_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.raft_state import RaftContext
 
@@ -42,6 +43,7 @@ class ElectionTimer:
         self._timer_reset_s = self._clock()  # when this member last campaigned, voted, led or was ineligible
         self._timeout_s = self._random_timeout_s() if self._state.peers else 0.0  # a sole voter need not wait
         self._next_pre_vote_s: float | None = None  # set when the leader's connection is lost
+        self._votes_due_s = float("-inf")  # until then, the other members may still be writing their votes
 
     def _random_timeout_s(self) -> float:
         return self._rng.uniform(self._times.election_timeout_ms_min, self._times.election_timeout_ms_max) / 1000
@@ -53,6 +55,9 @@ class ElectionTimer:
         state, now_s = self._state, self._clock()
         if (peer, term) == (state.leader_id, state.term):
             self._adaptive_timeout.record_delay(now_s - state.leader_heard_s - self._idle_heartbeat_s)
+        else:  # the election is over
+            self._votes_due_s = float("-inf")
+            self._timer_reset_s = min(self._timer_reset_s, now_s)
         state.leader_heard_s = now_s
 
     def record_contact(self, peer: str) -> None:
@@ -189,6 +194,17 @@ class ElectionTimer:
 
     def record_vote_granted(self) -> None:
         """Restart the election timer after granting a vote or pre-vote, so that the election has time to finish."""
-        self._timer_reset_s = now_s = self._clock()
+        self._restart_timer()
+
+    def allow_for_slow_votes(self, write_s: float) -> None:
+        """Restart the election timer after writing a term, which took ``write_s``. The other members' disks may be as
+        slow, and an election that is repeated before they have written their votes would never finish."""
+        allowance_s = min(LATE_TIMES * write_s, LATE_WAITS_MAX * self._times.election_timeout_ms_max / 1000)
+        if self._state.peers and self._state.leader_id is None:
+            self._votes_due_s = self._clock() + allowance_s
+            self._restart_timer()
+
+    def _restart_timer(self) -> None:
+        self._timer_reset_s = max(self._clock(), self._votes_due_s)
         if self._next_pre_vote_s is not None:
-            self._delay_next_pre_vote(now_s)
+            self._delay_next_pre_vote(self._timer_reset_s)

@@ -4,7 +4,7 @@ PySyncObj (``engine``) counts votes, matches logs and commits entries. It violat
 checks and corrects every message to and from it. The rules enforced here, numbered as in docs/design/consensus.md:
 
 1. no entry is acknowledged or counted before it is durable here: ``_acknowledge_append``, ``_report_ack_to_engine``,
-   ``flush_deferred_acks``
+   ``flush_deferred_acks``; no message is sent before term and vote are: ``outbox``
 2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known_entries``
 3. acknowledgements carry term, sequence number and verified index: ``_acknowledge_append``, ``_receive_ack``
 4. the commit index advances only over entries verified against this leader: ``_capped_leader_commit_index``
@@ -28,6 +28,7 @@ from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FL
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import RaftEngine
+from raftfs.server.consensus.core.outbox import Outbox
 from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.disk_health import DiskHealth
@@ -76,7 +77,7 @@ class Raft:
     ``base`` is the configuration in the state machine, from log index ``base_index`` (0 for the bootstrap
     configuration); a newer one in the log replaces it. With ``require_uuids``, learners receive the log only once their
     UUID is known. ``emit``: see ``RaftContext``. ``mark`` holds the rejoin stage, and ``positions`` the members' known
-    log positions. Tests of the rules replace ``elections``, ``rejoin``, ``reads`` and ``rollback``.
+    log positions. Tests of the rules replace ``elections``, ``rejoin``, ``reads``, ``rollback`` and ``outbox``.
     """
 
     def __init__(
@@ -98,10 +99,15 @@ class Raft:
         rejoin: type[Rejoin] = Rejoin,
         reads: type[ReadIndex] = ReadIndex,
         rollback: type[RollbackDetector] = RollbackDetector,
+        outbox: type[Outbox] = Outbox,
     ) -> None:
         self.state = RaftState(me, base.voters - {me})
-        self.context = context = RaftContext(self.state, times, emit, clock, rng, AdaptiveTimeout(clock))
-        self.journal, self._emit, self._clock = journal, emit, clock
+        self.journal = journal
+        self._clock = clock
+        self._hard_state = journal.hard_state
+        self._outbox = outbox(journal.hard_state, emit)
+        self._emit = self._outbox.send
+        self.context = context = RaftContext(self.state, times, self._emit, clock, rng, AdaptiveTimeout(clock))
         self._heartbeat_s = times.heartbeat_ms / 1000  # the current interval, see ``_schedule_heartbeats``
         self._log_position = (0, 0, 0)  # term, last index and commit index, as of the last tick
         self._log_changed_s = clock()
@@ -174,6 +180,8 @@ class Raft:
                 self.rejoin.receive_request(peer, message)
             case m.RejoinAnswer():
                 self.rejoin.receive_response(peer, message)
+            case m.PreVote() if not self._hard_state.is_durable:
+                pass  # a grant would end the election whose vote this member is still writing
             case m.PreVote():  # its term has not started yet, so the cases below do not apply
                 self.elections.receive_pre_vote(peer, message)
             case m.PreVoteGrant():
@@ -207,7 +215,7 @@ class Raft:
     def tick(self, applied_index: int) -> None:
         """Run due elections, heartbeats and retries. ``applied_index`` is the state machine's last applied entry."""
         self._yield_if_disk_unhealthy()
-        if self.state.is_participating:
+        if self._is_election_timer_running:
             self.elections.tick()
         self._engine.tick()
         self._is_transferring = False
@@ -219,6 +227,14 @@ class Raft:
         self._replicate_all(_COMMIT_PIGGYBACK_WAIT_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
         self.reads.tick()
+
+    def on_hard_state_written(self, elapsed_s: float) -> None:
+        """Call this when a write from ``journal.hard_state`` has succeeded, after ``elapsed_s``."""
+        self._hard_state.mark_written()
+        if self._hard_state.is_durable:
+            self.elections.allow_for_slow_votes(elapsed_s)
+            self._outbox.release()
+            self._replicate_all()
 
     def on_peer_alive(self, peer: str) -> None:
         """Treat traffic with ``peer`` as a heartbeat or acknowledgement. On a slow network those messages queue behind
@@ -240,7 +256,11 @@ class Raft:
     def next_deadline_s(self) -> float:
         """The time at which a non-leader must call ``tick`` even if no message arrives."""
         due_s = min(self.rejoin.next_deadline_s, self.reads.next_deadline_s)
-        return min(due_s, self.elections.next_deadline_s) if self.state.is_participating else due_s
+        return min(due_s, self.elections.next_deadline_s) if self._is_election_timer_running else due_s
+
+    @property
+    def _is_election_timer_running(self) -> bool:
+        return self.state.is_participating and self._hard_state.is_durable
 
     @property
     def next_heartbeat_s(self) -> float:
@@ -294,6 +314,7 @@ class Raft:
     # --- members and connections ---------------------------------------------------------------------------------
 
     def on_connected(self, peer: str) -> None:
+        self._outbox.discard(peer)  # they were meant for an earlier connection, and perhaps for another process
         self._connected.add(peer)
         self._start_replication(peer)
 
@@ -455,7 +476,7 @@ class Raft:
             last = message["last_log_index"], message["last_log_term"]
             self._emit(peer, m.VoteRequest(message["term"], *last, self._is_transferring))
         elif kind == "response_vote" and not self._is_adopting_term:
-            # PySyncObj has already written term and vote through the journal, which fsyncs them.
+            # PySyncObj has already passed term and vote to the journal, so the outbox holds this message.
             self._emit(peer, m.VoteGrant(message["term"]))
             self.elections.record_vote_granted()
 
@@ -486,6 +507,8 @@ class Raft:
     def _replicate(self, peer: str, progress: FollowerProgress, commit_wait_s: float = float("inf")) -> None:
         """Send a follower the entries that it lacks, within the in-flight limits. Send an empty append if a heartbeat
         is due, or if the commit index has advanced and nothing was sent for ``commit_wait_s``."""
+        if not self._hard_state.is_durable:
+            return  # a sole voter leads at once, but must not record a log position in a term that it may forget
         state, first = self.state, self.journal.first_index
         if progress.term != state.term:
             progress.reset_for_term(state.term, state.last_index - 1)  # the first new entry is the no-op of this term

@@ -2,7 +2,8 @@
 
 ``add`` buffers an entry in memory. ``take`` returns all buffered entries, ``write`` (in a worker thread) writes them
 with one fsync, and ``mark_durable`` (back on the loop) advances ``durable_index``. No entry beyond that index is
-acknowledged, counted or applied. Only ``write`` and ``delete_segments`` may run in other threads.
+acknowledged, counted or applied. Term and vote are buffered in ``hard_state``. Only its writes, ``write`` and
+``delete_segments`` may run in other threads.
 
 Truncating a conflicting suffix writes nothing: the next record repeats an index, and the later record wins on load. A
 crash before that record is durable restores the old suffix. This is harmless, because the log was in that state before
@@ -32,6 +33,7 @@ from raftfs.common.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
 from raftfs.limits import JOURNAL_PADDING_BYTES, JOURNAL_SEGMENT_BYTES, JOURNAL_TAIL_BYTES_MAX
 from raftfs.server.consensus.log import segments
+from raftfs.server.consensus.log.hard_state import HardStateWrites
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE
 from raftfs.server.consensus.log.term_file import TermFile
 
@@ -129,6 +131,10 @@ class Journal:
         """entries up to this index survive a power failure; ``durable_index <= last_index``"""
         fresh = not any(directory.glob("*.segment"))
         self._term_file = None if read_only else TermFile(directory / "term", may_create=fresh)
+        self.hard_state = HardStateWrites()
+        self._term_and_vote: tuple[int, str | None] = (0, None)  # ahead of the file while ``hard_state`` is not durable
+        if self._term_file is not None:
+            self._term_and_vote = (self._term_file.term, self._term_file.voted_for)
         try:
             self._load()
         except BaseException:
@@ -211,9 +217,15 @@ class Journal:
 
     # --- durability ----------------------------------------------------------------------------------------------
 
+    @property
+    def durable_term(self) -> int:
+        return self._writable_term_file.term
+
     def take(self) -> PendingWriteBatch | None:
         """Return all unwritten records for ``write``, or None if there are none or a write is in progress."""
         if self._writing is not None or not self._pending.parts:
+            return None
+        if not self.hard_state.is_durable:  # the log must not get ahead of the term or the rejoin stage
             return None
         self._writing, self._pending = self._pending, PendingWriteBatch(last_index=self._pending.last_index)
         return self._writing
@@ -239,6 +251,14 @@ class Journal:
                 fsync.sync_directory(self._directory)
         # Last: the marker beside an empty log means that entries were lost.
         self._create_log_started_marker()
+
+    def _write_term(self, term: int, voted_for: str | None) -> None:
+        while True:
+            try:
+                return self._writable_term_file.set(term, voted_for)
+            except OSError as error:  # btrfs and ZFS need free space even to overwrite a block
+                if not is_out_of_space(error) or not self.reclaim_space():
+                    raise
 
     def _write_padding(self, fd: int, end: int, *, is_small: bool) -> None:
         """After a small write, preallocate zeros from ``end`` on for the next records. An fsync after an overwrite
@@ -280,13 +300,14 @@ class Journal:
         self._shrink_entry_cache()
 
     def flush(self) -> None:
-        """Make all entries durable (blocking)."""
+        """Make the hard state and all entries durable (blocking)."""
+        self.hard_state.flush()
         while (flush := self.take()) is not None:
             self.write(flush)
             self.mark_durable(flush)
 
     def close(self) -> None:
-        """Close the files. Unwritten entries are lost, as in a crash."""
+        """Close the files. Unwritten entries and votes are lost, as in a crash."""
         with suppress(OSError):  # leftover zeros are harmless
             self._truncate_padding()
         for fd in self._fds.values():
@@ -417,18 +438,16 @@ class Journal:
         return len(self._offsets)
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
-        while True:
-            try:
-                return self._writable_term_file.set(term, votedForNodeId)
-            except OSError as error:  # btrfs and ZFS need free space even to overwrite a block
-                if not is_out_of_space(error) or not self.reclaim_space():
-                    raise
+        if term < self.getCurrentTerm():
+            raise ValueError(f"term must not go back from {self.getCurrentTerm()} to {term}")
+        self._term_and_vote = (term, votedForNodeId)
+        self.hard_state.add("term", partial(self._write_term, term, votedForNodeId))
 
     def getCurrentTerm(self) -> int:
-        return self._writable_term_file.term
+        return self._term_and_vote[0]
 
     def getVotedForNodeId(self) -> str | None:
-        return self._writable_term_file.voted_for
+        return self._term_and_vote[1]
 
     def getRaftCommitIndex(self) -> int:
         return max(1, self._commit_floor or 0)

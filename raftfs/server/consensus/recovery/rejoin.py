@@ -24,6 +24,7 @@ from typing import Final, Literal
 import msgspec
 
 from raftfs.server.consensus import messages as m
+from raftfs.server.consensus.log.hard_state import Write, write_now
 from raftfs.server.consensus.raft_state import RaftContext
 
 log = logging.getLogger(__name__)
@@ -40,6 +41,8 @@ class RejoinState:
     def __init__(self, stage: RejoinStage | None = None) -> None:
         self.stage = stage
         self._rolled_back = False
+        self.schedule_write: Callable[[str, Write], None] = write_now
+        """a running member queues the writes with the rest of its hard state"""
 
     @property
     def rolled_back(self) -> bool:
@@ -47,11 +50,11 @@ class RejoinState:
         return self._rolled_back
 
     def record_rollback(self, detail: str) -> None:
-        """Durably enter the ``terms`` stage because the data directory is an older copy."""
+        """Enter the ``terms`` stage because the data directory is an older copy."""
         self._rolled_back, self.stage = self.stage is None or self._rolled_back, "terms"
 
     def set_stage(self, stage: RejoinStage | None) -> None:
-        """Durably set the stage. None means that the rejoin is complete."""
+        """Set the stage. None means that the rejoin is complete."""
         self.stage = stage
         self._rolled_back &= stage is not None
 
@@ -126,13 +129,12 @@ class Rejoin:
         return self._vote_floor is None or self._state.last_entry >= self._vote_floor
 
     def start_after_rollback(self, detail: str) -> None:
-        """Start a rejoin because the data directory is an older copy. Raises OSError if that cannot be recorded."""
+        """Start a rejoin because the data directory is an older copy."""
         log.error(
             "this member is running on an older copy of its data directory (a restored snapshot or image): %s. It "
             "neither votes nor serves reads until it has caught up; keep all other members running",
             detail,
         )
-        # Stop voting first, even if the disk then fails to record the rollback.
         self._state.is_participating, self._vote_floor = False, None
         self._mark.record_rollback(detail)
         self._request_number = self._rng.getrandbits(61)
@@ -312,7 +314,7 @@ class Rejoin:
         return target is not None and target.commit_index is not None and self._applied_index >= target.commit_index
 
     def _enter_stage(self, stage: RejoinStage | None) -> None:
-        """Enter a rejoin stage, or finish with None. The stage is made durable before the member acts on it, so that a
+        """Enter a rejoin stage, or finish with None. The stage is durable before the next message is sent, so that a
         crash never restores a stage earlier than the one in which the member voted."""
         self._mark.set_stage(stage)
         self._vote_floor = None

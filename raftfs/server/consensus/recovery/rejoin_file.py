@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -83,17 +84,25 @@ class RejoinFile(RejoinState):
         if old is not None:
             stage = min(stage, old.stage, key=REJOIN_STAGES.index)
             findings = [*old.damaged, *(text for text in findings if text not in old.damaged)]
-        self._write(RejoinRecord(stage, now_ms if old is None else old.since_ms, findings))
+        self._set_content(RejoinRecord(stage, now_ms if old is None else old.since_ms, findings))
 
     def set_stage(self, stage: RejoinStage | None) -> None:
         assert self.content is not None
         log.info("rejoining: %s", _STAGE_MESSAGES[stage])
-        if stage is not None:
-            self._write(msgspec.structs.replace(self.content, stage=stage))
-            return
+        if stage is None:
+            self.schedule_write(FILE_NAME, self._delete)
+            self.content = self.stage = None
+        else:
+            self._set_content(msgspec.structs.replace(self.content, stage=stage))
+
+    def _set_content(self, content: RejoinRecord) -> None:
+        self.schedule_write(FILE_NAME, partial(self._write, content))
+        self.content = content
+        self.stage = content.stage
+
+    def _delete(self) -> None:
         self._path.unlink(missing_ok=True)
         fsync.sync_directory(self._path.parent)
-        self.content = self.stage = None
 
     def _write(self, content: RejoinRecord) -> None:
         data = msgspec.json.format(msgspec.json.encode(_ChecksummedRecord.from_content(content)))
@@ -104,4 +113,3 @@ class RejoinFile(RejoinState):
             except OSError as error:
                 if not is_out_of_space(error) or not self._reclaim_space():
                     raise
-        self.content, self.stage = content, content.stage

@@ -70,8 +70,7 @@ class RollbackDetector:
         self._last_sent.pop(peer, None)
 
     def start_rejoin_if_rolled_back(self, position: LogPosition) -> bool:
-        """Start a rejoin if this member is behind a position that it once reached, and return True if one was started.
-        Raises OSError if the rejoin cannot be recorded on disk."""
+        """Start a rejoin if this member is behind a position that it once reached. Return True if one was started."""
         state, rejoin = self._state, self._rejoin
         if position == self._detected_position or not is_rolled_back(position, state.term, state.last_entry):
             return False

@@ -16,6 +16,7 @@ from collections.abc import Callable
 
 import msgspec
 
+from raftfs.server.consensus.log.hard_state import Write, write_now
 from raftfs.server.consensus.log.membership import Configuration, MemberRecord
 from raftfs.server.consensus.recovery.positions import KnownLogPositions
 
@@ -209,10 +210,10 @@ class Roster:
         acknowledge a write, lose its disk and return unnoticed."""
         return not self.checks_uuids or all(m.uuid or not m.voter for m in self.configuration.members)
 
-    def become_founder_if_all_empty(self) -> None:
-        """Durably let this node vote if it and all other bootstrap members were seen empty. May raise OSError."""
+    def become_founder_if_all_empty(self, schedule_write: Callable[[str, Write], None] = write_now) -> None:
+        """Durably let this node vote if it and all other bootstrap members were seen empty."""
         if not self.may_vote and self._may_become_founder and self.is_fresh() and not self.awaited_bootstrap_members:
-            self._save_founder()
+            schedule_write("founder", self._save_founder)
             self.is_founder = True
 
     @property

@@ -155,7 +155,7 @@ class ClusterView:
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
         self.peer_storage_faults: dict[str, str | None] = {}
-        """Each peer's last report. A node on a frozen file system stops responding at the next election."""
+        """Each peer's last report. A node on a frozen file system may stop responding."""
         context.transport.set_handler("status", self._on_status_request)
 
     @property
@@ -329,7 +329,7 @@ class ClusterView:
             missing_bytes=None if missing is None else missing.bytes,
             lost_chunks=self._backfill.lost_chunk_count,
             total_bytes=self._chunk_space.total_bytes,
-            term=self._consensus.term,
+            term=self._consensus.status().term,
             traffic=self.traffic,
             hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (),
             peer=self._config.me.peer,

@@ -14,13 +14,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from raftfs.config import RaftTimes
-from raftfs.fault_injection.checkers.invariants import LogEntry
+from raftfs.fault_injection.checkers.invariants import LogEntry, Violation
 from raftfs.fault_injection.in_memory.virtual_time import VirtualClock
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.entries import COMMANDS_TYPE, decode_batch, encode_batch
+from raftfs.server.consensus.log.hard_state import Write
 from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal, PendingWriteBatch
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, Configuration, decode_configuration
 from raftfs.server.consensus.log.term_file import TermFile
@@ -74,8 +75,18 @@ class GuardedMember:
         self.flush: PendingWriteBatch | None = None
         self.pending: dict[int, list[tuple[int, Proposal]]] = {}
         self.reads: list[BarrierRead] = []
+        self.clock = cluster.clock
+        self.term_write: Write | None = None
+        self.term_write_started_s = 0.0
+        self.durable_stage = state.mark.stage
+        self.claimed_term = 0
+        self.claimed_vote: tuple[int, str | None] = (0, None)
 
         def emit(peer: str, message: m.Message) -> None:
+            if isinstance(message, m.VoteRequest | m.VoteGrant):
+                self.claimed_vote = (message.term, peer if isinstance(message, m.VoteGrant) else name)
+            if not isinstance(message, m.PreVote | m.PreVoteGrant | m.ProbeAck | m.ReadIndexRequest):
+                self.claimed_term = max(self.claimed_term, message.term)
             cluster.network.send(name, peer, m.encode(message))
 
         index, configuration = state.configuration(Configuration.from_ids(cluster.voters))
@@ -101,6 +112,27 @@ class GuardedMember:
                 proposal.acknowledged = proposed_term == term
                 proposal.lost = proposed_term != term
 
+    def write_term(self, duration_s: float) -> None:
+        """Start to write a changed term, and finish the writes that have lasted ``duration_s``."""
+        while not self.journal.hard_state.is_durable:
+            if self.term_write is None:
+                self.term_write = self.journal.hard_state.take()
+                self.term_write_started_s = self.clock()
+            elapsed_s = self.clock() - self.term_write_started_s
+            if elapsed_s < duration_s:
+                return
+            self.term_write()
+            self.term_write = None
+            self.raft.on_hard_state_written(elapsed_s)
+        self.durable_stage = self.state.mark.stage
+
+    def check_claims(self, term_file: Path) -> None:
+        """Check that the disk has every term and vote that this member has sent."""
+        with closing(TermFile(term_file, read_only=True)) as stored:
+            term, vote = self.claimed_vote
+            if stored.term < self.claimed_term or (vote and stored.term == term and stored.voted_for != vote):
+                raise Violation("durable votes", f"sent term {self.claimed_term} and {self.claimed_vote}: {stored}")
+
     def take_disk_step(self) -> None:
         """Finish the write in progress, and start the next one if entries are waiting."""
         if self.flush is not None:
@@ -116,7 +148,7 @@ class GuardedMember:
 class GuardedCluster(VirtualCluster):
     """A cluster of raftfs members with their files in ``directory``. With ``lazy_disk``, writes happen only in
     :meth:`disk_step`; otherwise they are durable immediately, except on the nodes in ``stalled_disks``. ``voters`` are
-    the initial members (default: all)."""
+    the initial members (default: all). Terms are independent of that: writing one takes a node's ``term_write_s``."""
 
     def __init__(
         self,
@@ -148,6 +180,7 @@ class GuardedCluster(VirtualCluster):
         self.apply_what_is_not_durable = apply_what_is_not_durable
         self.forget_votes = forget_votes
         self.stalled_disks: set[str] = set()
+        self.term_write_s: dict[str, float] = {}
         self.journal_options = journal_options
         self.states = {name: StoredState() for name in self.names}
         self.start_all()
@@ -164,7 +197,13 @@ class GuardedCluster(VirtualCluster):
         node: GuardedMember = self.nodes.pop(name)
         self.network.isolate(name)
         self.network.drop_late_messages_to(name)
+        if torn is not None and node.term_write is not None and torn.random() < 0.5:
+            node.term_write()
         node.close()
+        if node.term_write is not None:
+            node.check_claims(self.directory / name / "term")
+            if node.durable_stage == "terms":  # the next stage is written after the term
+                node.state.mark.stage = "terms"
         if torn is not None and node.flush is not None:
             _write_torn(self.directory / name, node.flush, torn)
         if power:
@@ -225,6 +264,7 @@ class GuardedCluster(VirtualCluster):
         self._apply(name)
 
     def _settle(self, name: str) -> None:
+        self.nodes[name].write_term(self.term_write_s.get(name, 0.0))
         if not self.lazy_disk and name not in self.stalled_disks:
             self.flush_disk(name)
         self._apply(name)

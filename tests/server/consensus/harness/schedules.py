@@ -38,6 +38,7 @@ DATA_LOSSES = [
     for term in (False, True)
     if log or state or term
 ]
+TERM_WRITES_S = (0.0, 0.0, 0.02, 0.2)
 CONVERGE_S_MAX = 60.0  # virtual time; a cluster that has not converged by then is stuck
 
 
@@ -206,6 +207,8 @@ class RandomSchedule:
     # --- invariants ----------------------------------------------------------------------------------------------
 
     def _on_started(self, name: str) -> None:
+        if isinstance(self.cluster, GuardedCluster):
+            self.cluster.term_write_s[name] = self.random.choice(TERM_WRITES_S)
         self.checker.record_restart(name, self.cluster.applied_index(name))
         self._check_node(name)
 
@@ -218,8 +221,9 @@ class RandomSchedule:
         log = cluster.log(name, first)
         if not log or (first > 1 and log[0][1] != seen_term):
             log = cluster.log(name)
-        self.seen[name] = log[-1][:2]
-        checker.observe(name, term=term, leads=leads, log=log)
+        if not isinstance(cluster, GuardedCluster) or cluster.nodes[name].journal.hard_state.is_durable:
+            self.seen[name] = log[-1][:2]
+            checker.observe(name, term=term, leads=leads, log=log)  # a crash can no longer undo the term
         applied = cluster.applied_index(name)
         if applied > checker.applied_indexes[name]:
             for index, entry_term, data in cluster.log(name, checker.applied_indexes[name] + 1):

@@ -267,6 +267,7 @@ def test_segment_with_a_torn_header_is_reused(tmp_path: Path) -> None:
 def test_term_file_survives_one_corrupt_slot_but_not_two(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     journal.setCurrentTerm(7, "n2")
+    journal.hard_state.flush()
     journal.close()
     term = tmp_path / "journal" / "term"
     flip_byte(term, 14)
@@ -303,6 +304,7 @@ def test_corrupt_slot_never_restores_an_older_vote(tmp_path: Path, slot: int) ->
     journal = open_journal(tmp_path)
     for term in range(1, 9):
         journal.setCurrentTerm(term, "n1")
+        journal.hard_state.flush()
     journal.close()
     path = tmp_path / "journal" / "term"
     for offset in range(40):  # every meaningful byte, and some padding
@@ -318,6 +320,7 @@ def test_lost_term_file_is_rejected_if_a_log_exists(tmp_path: Path, lost: str) -
     fill(journal, 3)
     journal.flush()
     journal.setCurrentTerm(7, "n2")
+    journal.hard_state.flush()
     journal.close()
     term = tmp_path / "journal" / "term"
     term.unlink()
@@ -437,6 +440,7 @@ def test_vote_on_a_full_disk_reclaims_space(tmp_path: Path) -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (4096, before[1]))
     try:
         journal.setCurrentTerm(1, "a")
+        journal.hard_state.flush()
         assert resource.getrlimit(resource.RLIMIT_FSIZE) == before, "it must have been asked"
     finally:
         reclaim_space()

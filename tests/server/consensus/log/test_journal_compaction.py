@@ -113,6 +113,7 @@ def test_oldest_segment_may_start_with_superseded_entries(tmp_path: Path) -> Non
 def test_resetting_the_log_preserves_term_and_vote(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
     journal.setCurrentTerm(9, "b")
+    journal.hard_state.flush()
     journal.close()
     Journal.reset_to_entry(tmp_path / "journal", 500, 7, b"\x01")
     journal = open_journal(tmp_path, commit_floor=500)

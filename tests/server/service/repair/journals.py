@@ -13,4 +13,5 @@ def build_journal(data_dir: Path, entries: int, *, term: int = 1) -> None:
         journal.add(b"\x10" + b"x" * 20, index, term)
     journal.flush()
     journal.setCurrentTerm(7, "n3")
+    journal.hard_state.flush()
     journal.close()
