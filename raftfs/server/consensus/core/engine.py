@@ -32,12 +32,12 @@ PRIVATE_NAMES: Final = {
     "_poller": "waits for sockets at each tick: replaced, as there are none",
     "_checkCommandsToApply": "polls the command queue at each tick: replaced, as it is unused",
     "_SyncObj__tryLogCompaction": "checks at each tick whether to take a snapshot: replaced, as none are taken",
-    "_SyncObj__raftLastApplied": "set to the commit index, or each tick would visit all entries again to apply them",
+    "_SyncObj__applyLogEntries": "reads each committed entry, perhaps from the disk: replaced, as it applies none",
 }
 """The private names of PySyncObj that this module uses, each with its purpose."""
 
 # Set in PySyncObj's constructor, so not found on the class.
-_INSTANCE_ATTRIBUTES: Final = {"_poller", "_SyncObj__lastResponseTime", "_SyncObj__raftLastApplied"}
+_INSTANCE_ATTRIBUTES: Final = {"_poller", "_SyncObj__lastResponseTime"}
 
 _FOREVER_S: Final = 3e8
 _journal_factory_lock = threading.Lock()
@@ -73,6 +73,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         conf.appendEntriesPeriod = _FOREVER_S  # ``raft`` sends entries and heartbeats
         self._raft._poller = _NoOpPoller()
         self._raft._checkCommandsToApply = self._raft._SyncObj__tryLogCompaction = lambda: None
+        self._raft._SyncObj__applyLogEntries = lambda: False
         for peer in others:  # PySyncObj starts no election without a connection, so report all as connected
             self._onNodeConnected(peer)
         self._copy_state_from_pysyncobj()
@@ -103,7 +104,6 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     def tick(self) -> None:
         """Let PySyncObj advance the commit index, start a due election, or step down if it has no quorum."""
         self._conf.leaderFallbackTimeout = self._context.contact_timeout_s
-        self._raft._SyncObj__raftLastApplied = self._raft.raftCommitIndex
         self._raft.doTick(0.0)
         self._copy_state_from_pysyncobj()
 

@@ -39,6 +39,9 @@ class FollowerProgress(msgspec.Struct):
     first_seq: int = 0
     """``seq`` of the last append that probed whether the peer has the first entry of the leader's log"""
     snapshot_notified_s: float = float("-inf")
+    loaded: dict[int, bytes] = msgspec.field(default_factory=dict)
+    """index → data of the entries that were read from the disk for this peer in this term, and are not sent yet"""
+    is_loading: bool = False
     _unacked: deque[tuple[int, int]] = msgspec.field(default_factory=deque)
     """(index, size in bytes) of each unacknowledged entry, in order"""
     _unacked_bytes: int = 0
@@ -46,6 +49,7 @@ class FollowerProgress(msgspec.Struct):
     def reset_for_term(self, term: int, index: int) -> None:
         """Start replicating after ``index`` in a new term, discarding all progress of earlier terms."""
         self.term, self.match_index, self.commit_sent, self.waits_for_leader = term, 0, 0, False
+        self.loaded.clear()
         self.resume_replication_after(index)
 
     def resume_replication_after(self, index: int) -> None:

@@ -24,7 +24,13 @@ import msgspec
 
 from raftfs.common.net.overload import AdaptiveTimeout
 from raftfs.config import RaftTimes
-from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_PART_MAX
+from raftfs.limits import (
+    APPEND_MESSAGE_BYTES_MAX,
+    LATE_S_MIN,
+    PEER_BYTES_IN_FLIGHT_MAX,
+    PEER_ENTRIES_IN_FLIGHT_MAX,
+    PEER_ENTRIES_PART_MAX,
+)
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import RaftEngine
@@ -33,7 +39,7 @@ from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.disk_health import DiskHealth
 from raftfs.server.consensus.log.entries import COMMANDS_TYPE, check_entries
-from raftfs.server.consensus.log.journal import Journal
+from raftfs.server.consensus.log.journal import Journal, StoredEntries
 from raftfs.server.consensus.log.membership import (
     Configuration,
     check_configuration_transition,
@@ -77,7 +83,8 @@ class Raft:
     ``base`` is the configuration in the state machine, from log index ``base_index`` (0 for the bootstrap
     configuration); a newer one in the log replaces it. With ``require_uuids``, learners receive the log only once their
     UUID is known. ``emit``: see ``RaftContext``. ``mark`` holds the rejoin stage, and ``positions`` the members' known
-    log positions. Tests of the rules replace ``elections``, ``rejoin``, ``reads``, ``rollback`` and ``outbox``.
+    log positions. ``read_entries`` starts ``Journal.read``, and later passes the result to its callback.
+    Tests of the rules replace ``elections``, ``rejoin``, ``reads``, ``rollback`` and ``outbox``.
     """
 
     def __init__(
@@ -92,6 +99,7 @@ class Raft:
         clock: Callable[[], float],
         rng: Random,
         mark: RejoinState,
+        read_entries: Callable[[StoredEntries, Callable[[list[bytes]], None]], None],
         hooks: RaftHooks = RaftHooks(),
         require_uuids: bool = False,
         positions: KnownLogPositions | None = None,
@@ -104,6 +112,7 @@ class Raft:
         self.state = RaftState(me, base.voters - {me})
         self.journal = journal
         self._clock = clock
+        self._read_entries = read_entries
         self._hard_state = journal.hard_state
         self._outbox = outbox(journal.hard_state, emit)
         self._emit = self._outbox.send
@@ -520,6 +529,9 @@ class Raft:
             prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
             if size_max <= 0:
                 break
+            if not self.journal.is_cached(prev + 1) and prev + 1 not in progress.loaded:
+                self._load_entries(peer, progress)
+                break
             self._emit_append(peer, progress, prev, commit, self._take_entries_to_send(progress, size_max))
         quiet_s = self._clock() - progress.sent_at_s
         if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= commit_wait_s and commit > progress.commit_sent):
@@ -535,13 +547,35 @@ class Raft:
         known = self.rollback.positions_to_send(peer, with_entries=bool(taken))
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
+    def _load_entries(self, peer: str, progress: FollowerProgress) -> None:
+        """Read the next entries for a lagging follower from the disk, and then resume sending."""
+        if progress.is_loading:
+            return
+        term = progress.term
+        first = progress.sent_index + 1
+
+        def resume(found: list[bytes]) -> None:
+            progress.is_loading = False
+            # In a later term, other entries may have these indexes.
+            if self.state.is_leader and self.state.term == term and self._progress.get(peer) is progress:
+                progress.loaded = dict(enumerate(found, first))
+                self._replicate(peer, progress)
+
+        progress.is_loading = True
+        self._read_entries(self.journal.locate(first, first + PEER_ENTRIES_IN_FLIGHT_MAX - 1), resume)
+
     def _take_entries_to_send(self, progress: FollowerProgress, size_max: int) -> list[m.WireEntry]:
-        """Return the next entries to send, and record them as sent. Takes only a few, as disk reads block the loop."""
+        """Return the next entries to send, as far as they are in memory, and record them as sent."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
             if not progress.can_send_entry or size >= size_max:
                 break
-            data = self.journal.data(index)
+            if self.journal.is_cached(index):
+                data = self.journal.data(index)
+            elif index in progress.loaded:
+                data = progress.loaded.pop(index)
+            else:
+                break
             taken.append(m.WireEntry(self.journal.term(index), data))
             size += len(data)
             progress.record_sent(index, len(data))

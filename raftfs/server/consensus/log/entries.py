@@ -12,6 +12,7 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, decode_configuration
 from raftfs.server.consensus.log.segments import ENTRY_DATA_BYTES_MAX
+from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 NO_OP: Final = b"\x01"  # the entry that PySyncObj appends at the start of a term
 COMMANDS_TYPE: Final = 0x10  # first byte of a command batch; PySyncObj does not know this type and ignores it
@@ -34,7 +35,10 @@ class CommittedEntry(msgspec.Struct, frozen=True):
 
 def decode_entry(journal: Journal, index: int) -> CommittedEntry:
     """Read and decode the entry at ``index``. Raises CorruptData if it is corrupt on disk."""
-    data = journal.data(index)
+    return _decode(journal, index, journal.data(index))
+
+
+def _decode(journal: Journal, index: int, data: bytes) -> CommittedEntry:
     if data[0] == CONFIGURATION_TYPE:
         return CommittedEntry(index, journal.term(index), [], data)
     return CommittedEntry(index, journal.term(index), [] if data == NO_OP else decode_batch(memoryview(data)[1:]))
@@ -50,6 +54,15 @@ def decode_entries(journal: Journal, first: int, last: int) -> list[CommittedEnt
         if size > _APPLY_BYTES_MAX:
             break
     return entries
+
+
+async def load_entries(journal: Journal, first: int, last: int, thread: WorkerThread) -> list[CommittedEntry]:
+    """Like ``decode_entries``, but read the disk in ``thread``. The log must not be compacted meanwhile."""
+    if journal.is_cached(first):
+        return decode_entries(journal, first, last)
+    stored = journal.locate(first, min(last, first + _APPLY_ENTRIES_MAX - 1))
+    found = await thread.call(journal.read, stored)
+    return [_decode(journal, index, data) for index, data in enumerate(found, first)]
 
 
 def encode_batch(commands: Sequence[bytes]) -> bytes:

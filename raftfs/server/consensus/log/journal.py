@@ -2,8 +2,8 @@
 
 ``add`` buffers an entry in memory. ``take`` returns all buffered entries, ``write`` (in a worker thread) writes them
 with one fsync, and ``mark_durable`` (back on the loop) advances ``durable_index``. No entry beyond that index is
-acknowledged, counted or applied. Term and vote are buffered in ``hard_state``. Only its writes, ``write`` and
-``delete_segments`` may run in other threads.
+acknowledged, counted or applied. Term and vote are buffered in ``hard_state``. Only its writes, ``write``, ``read``
+and ``delete_segments`` may run in other threads.
 
 Truncating a conflicting suffix writes nothing: the next record repeats an index, and the later record wins on load. A
 crash before that record is durable restores the old suffix. This is harmless, because the log was in that state before
@@ -40,6 +40,7 @@ from raftfs.server.consensus.log.term_file import TermFile
 BEGUN_FILE_NAME: Final = "begun"
 """Name of the empty file that records that the log once had a durable entry."""
 
+_READ_BYTES_MAX: Final = 1024 * 1024  # per ``read``, plus one entry; a write of the log may wait behind it
 _INDEX_ENTRY_BYTES: Final = 4  # memory for an entry's offset
 _TAIL_OVERHEAD_BYTES: Final = 56  # memory for a cached entry in addition to its data
 
@@ -71,6 +72,15 @@ class PendingWriteBatch(msgspec.Struct):
     """(segment number, offset, buffers to write there), in log order"""
     last_index: int = 0
     """the durable index once all parts are written; lowered if the log is truncated meanwhile"""
+
+
+class StoredEntries(msgspec.Struct, frozen=True):
+    """Where consecutive entries are in one segment. Records are never overwritten, so this stays valid until the
+    segment is deleted."""
+
+    first_index: int
+    segment: int
+    offsets: list[int]
 
 
 class Journal:
@@ -117,7 +127,7 @@ class Journal:
         self._tail_first = 1
         self._tail_bytes = 0  # memory used by the tail
         self._fds: dict[int, int] = {}  # segment → its file descriptor
-        self._fds_lock = threading.Lock()  # the writer thread and the loop both open segments
+        self._fds_lock = threading.Lock()  # several threads open segments
         self._active_segment = 0  # number of the segment that receives the next record
         self._append_offset = 0  # offset of the next record in that segment, counting unwritten records
         self._last_corrupt_segment = 0  # segments up to it are deleted once the state machine has their entries
@@ -197,12 +207,32 @@ class Journal:
         """Return the data of the entry at ``index`` from the cache or from disk. Raises CorruptData."""
         if index >= self._tail_first:
             return self._tail[index - self._tail_first]
-        number, offset = self._segment_of(index), self._offsets[index - self._first_index]
-        record = segments.read_record(self._segment_fd(number), number, offset)
-        if record is None or record.index != index:
-            path = segments.segment_path(self._directory, number)
-            raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
-        return bytes(record.data)
+        return self.read(self.locate(index, index))[0]
+
+    def is_cached(self, index: int) -> bool:
+        """Return True if ``data`` needs no disk for the entries from ``index`` on."""
+        return index >= self._tail_first
+
+    def locate(self, first: int, last: int) -> StoredEntries:
+        """Locate the uncached entry ``first``, and as many of those up to ``last`` as one ``read`` should return."""
+        stop = min(last + 1, self._tail_first)
+        following = bisect_right(self._segment_starts, first)
+        if following < len(self._segments):
+            stop = min(stop, self._segment_starts[following])
+        offsets = self._offsets[first - self._first_index : stop - self._first_index].tolist()
+        count = bisect_right(offsets, offsets[0] + _READ_BYTES_MAX)
+        return StoredEntries(first, self._segment_of(first), offsets[:count])
+
+    def read(self, stored: StoredEntries) -> list[bytes]:
+        """Return the entries' data (blocking; any thread, but before their segment is deleted). Raises CorruptData."""
+        records = segments.read_records(self._segment_fd(stored.segment), stored.segment, stored.offsets)
+        found = []
+        for index, (offset, record) in enumerate(zip(stored.offsets, records, strict=True), stored.first_index):
+            if record is None or record.index != index:
+                path = segments.segment_path(self._directory, stored.segment)
+                raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
+            found.append(bytes(record.data))
+        return found
 
     def bytes_after(self, index: int) -> int:
         """Return the approximate size of the retained entries after ``index``."""

@@ -104,7 +104,16 @@ def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0
     return None
 
 
-def read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:
+def read_records(fd: int, number: int, offsets: list[int]) -> list[SegmentRecord | None]:
+    """Read the records at ascending offsets with few system calls, after each of which a thread waits for the GIL."""
+    start = offsets[0]
+    *others, last = offsets
+    raw = os.pread(fd, last - start, start) if others else b""
+    records = [decode_record(number, offset, raw, offset - start) for offset in others]
+    return [*records, _read_record(fd, number, last)]
+
+
+def _read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:
     raw = os.pread(fd, _FIRST_READ_BYTES, offset)
     length = int.from_bytes(raw[:4], "little")
     if len(raw) - RECORD_HEADER_BYTES < length <= ENTRY_DATA_BYTES_MAX:

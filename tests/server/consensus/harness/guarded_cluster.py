@@ -11,6 +11,7 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from raftfs.config import RaftTimes
@@ -76,6 +77,7 @@ class GuardedMember:
         self.pending: dict[int, list[tuple[int, Proposal]]] = {}
         self.reads: list[BarrierRead] = []
         self.clock = cluster.clock
+        self.entry_reads: list[Callable[[], None]] = []
         self.term_write: Write | None = None
         self.term_write_started_s = 0.0
         self.durable_stage = state.mark.stage
@@ -100,6 +102,7 @@ class GuardedMember:
             clock=cluster.clock,
             rng=random.Random(f"{name}{state.corruption_count or ''}"),
             mark=state.mark,
+            read_entries=lambda stored, on_read: self.entry_reads.append(partial(on_read, journal.read(stored))),
             rejoin=cluster.rejoin,
             reads=cluster.reads,
         )
@@ -134,7 +137,9 @@ class GuardedMember:
                 raise Violation("durable votes", f"sent term {self.claimed_term} and {self.claimed_vote}: {stored}")
 
     def take_disk_step(self) -> None:
-        """Finish the write in progress, and start the next one if entries are waiting."""
+        """Finish the reads and the write in progress, and start the next write if entries are waiting."""
+        while self.entry_reads:
+            self.entry_reads.pop(0)()
         if self.flush is not None:
             self.journal.write(self.flush)
             self.journal.mark_durable(self.flush)
