@@ -18,6 +18,7 @@ from raftfs.common.disk.cached_reads import NotCached
 from raftfs.config import RaftTimes
 from raftfs.server.consensus.interfaces import StateMachineApplier
 from raftfs.server.consensus.log.worker_thread import WorkerThread
+from raftfs.server.consensus.log.write_latency import WriteLatency
 
 _COMMIT_DELAY_S: Final = 0.025
 _SUSPENSION_HEARTBEATS: Final = 100  # after a slow call, all entries go to the apply thread for this long
@@ -28,11 +29,17 @@ class DeferredCommit:
     and only the loop gives the thread work."""
 
     def __init__(
-        self, applier: StateMachineApplier, thread: WorkerThread, clock: Callable[[], float], times: RaftTimes
+        self,
+        applier: StateMachineApplier,
+        thread: WorkerThread,
+        clock: Callable[[], float],
+        times: RaftTimes,
+        latency: WriteLatency,
     ) -> None:
         self._applier = applier
         self._thread = thread
         self._clock = clock
+        self._latency = latency
         self._slow_call_s = times.heartbeat_ms / 1000
         self._suspension_s = _SUSPENSION_HEARTBEATS * times.heartbeat_ms / 1000
         self._wait_s_max = times.election_timeout_ms_min / 2000  # the followers keep their leader meanwhile
@@ -45,6 +52,8 @@ class DeferredCommit:
 
     def try_apply(self, index: int, term: int, commands: Sequence[bytes]) -> list[Any] | None:
         """Apply a committed entry on the event loop and return its results. None leaves it to the apply thread."""
+        if not self._latency.is_fast:
+            return None  # a thread switch costs nothing compared with such an fsync, or with reading a page
         started_s = self._clock()
         if started_s < self._suspended_until_s or not self._thread.is_idle:
             return None
@@ -76,12 +85,16 @@ class DeferredCommit:
         pending = self._applier.pending_commit
         if pending is None or pending is self._overdue:
             return
-        if threading.get_ident() == self._loop_thread:
+        started_s = self._clock()
+        is_on_loop = threading.get_ident() == self._loop_thread
+        if is_on_loop:
             self.start_commit()
         else:
             self._loop.call_soon_threadsafe(self.start_commit)
         if not pending.wait(self._wait_s_max):
             self._overdue = pending
+            self._suspend()
+        elif is_on_loop and self._clock() - started_s > self._slow_call_s:
             self._suspend()
 
     def start_commit(self) -> None:

@@ -14,6 +14,7 @@ import pytest
 
 from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus import Consensus
+from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Code, CommitFile, Envelope, encode
 from raftfs.server.state.reads.entries import stat_path
@@ -50,6 +51,8 @@ async def leader(tmp_path: Path) -> AsyncIterator[Leader]:
         async with running_members(tmp_path, "a", create_state=lambda _name: applier) as group:
             node = group.nodes[await group.leader()]
             override(node._deferred, _suspension_s=0)  # a busy machine makes calls slow
+            override(node._deferred, _latency=WriteLatency())
+            node._deferred._latency.record(0, 0)  # fast, whatever disk this machine has
             with closing(Reader(path, before_read=node.wait_for_commit)) as reader:
                 yield Leader(group, node, applier, machine._db, reader)
 
@@ -148,3 +151,25 @@ async def test_slow_call_sends_the_next_entries_to_the_thread(leader: Leader) ->
         await leader.put(f"/slow-{number}")
     assert len(threads) == 4
     assert threads.count(threading.current_thread().name) <= 1
+
+
+async def test_nothing_is_deferred_while_the_log_is_slow(leader: Leader) -> None:
+    threads = set()
+    leader.node._deferred._latency.record(0, 0.1)
+    leader.db.set_trace_callback(lambda _statement: threads.add(threading.current_thread().name))
+    for number in range(20):
+        await leader.put(f"/slow-{number}")
+    assert threads == {"apply"}
+    leader.node._deferred._latency.record(0, 0)
+    await leader.put_deferred("fast")
+
+
+@pytest.mark.parametrize(
+    ("writes_ms", "is_fast"),
+    [([], False), ([12] * 3, False), ([1, 12, 12], True), ([1] + [12] * 8, False), ([1, 80], False), ([80, 1], True)],
+)
+def test_log_is_fast_only_by_its_latest_writes(writes_ms: list[int], is_fast: bool) -> None:
+    latency = WriteLatency()
+    for elapsed_ms in writes_ms:
+        latency.record(0, elapsed_ms / 1000)
+    assert latency.is_fast == is_fast
