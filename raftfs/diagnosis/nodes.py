@@ -28,7 +28,8 @@ _SLOW_FSYNC: Final = ProblemTemplate(
     "warning",
     "fsync",
     "check what else is using the disk and whether it is failing (the node's log, smartctl); otherwise use a "
-    "faster disk",
+    "faster disk. If it is the leader and another member has a faster disk, run `raftfs cluster transfer` "
+    "to that member",
 )
 _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
 
@@ -51,7 +52,9 @@ def find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
         yield _UNVERIFIED_PAGES.make_problem(
             probe.id, "runs without page verification, so it may serve a corrupt database page until the next scrub"
         )
-    if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
+    if report.slow_leader_notice:
+        yield _SLOW_FSYNC.make_problem(probe.id, report.slow_leader_notice)
+    elif report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:

@@ -223,6 +223,7 @@ class NodeReport(_Response):
     - ``verifies_pages``: whether it verifies each page of its database when it reads it; null before release 0.4.0.
     - ``listen_problem``: why other machines cannot reach the node at its advertised host name.
     - ``encryption_problem``: why the node cannot confirm the cluster setting ``encrypted_storage``, if that is 1.
+    - ``slow_leader_notice``: set for an hour after the node gave up the leadership because its disk was slow.
     """
 
     id: str
@@ -242,6 +243,7 @@ class NodeReport(_Response):
     listen_problem: str | None = None
     encryption_problem: str | None = None
     disks: list[DiskReport] = Field(default_factory=list)
+    slow_leader_notice: str | None = None
 
 
 class ReaderReport(_Response):

@@ -18,6 +18,7 @@ from raftfs.common.disk.fsync import Kernel
 from raftfs.common.disk.space import Volume
 from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, UnknownOutcome
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, PeerStatus
+from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.consensus.raft_state import RaftState
 from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.service.caller import CallerScope
@@ -254,6 +255,7 @@ class FakeConsensus:
         self._up_to_date_at_s: float | None = None
         self.retained_index: int | None = None
         self.rejoin_reason: str | None = None
+        self.log_latency = WriteLatency()
         self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
     async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0, is_urgent: bool = False) -> Result:

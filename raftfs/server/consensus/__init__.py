@@ -18,6 +18,7 @@ from raftfs.server.consensus.log.membership import (
 )
 from raftfs.server.consensus.log.segments import verify_segment
 from raftfs.server.consensus.log.term_file import TermFile
+from raftfs.server.consensus.log.write_latency import WriteLatency
 from raftfs.server.consensus.member import Consensus
 from raftfs.server.consensus.recovery.position_file import LogPositionFile
 from raftfs.server.consensus.recovery.rejoin import RejoinStage
@@ -44,6 +45,7 @@ __all__ = [
     "RejoinStage",
     "Roster",
     "TermFile",
+    "WriteLatency",
     "decode_configuration",
     "decode_entry",
     "encode_configuration",

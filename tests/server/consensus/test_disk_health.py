@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftfs.limits import DISK_HANG_TIMEOUTS_MAX
+from raftfs.server.consensus.core.leadership_transfer import LeadershipTransfer
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 
 STEP_S = 0.01
@@ -18,7 +20,7 @@ def stall_disks(cluster: GuardedCluster, *names: str) -> None:
 
 
 def stall_timeout_s(cluster: GuardedCluster) -> float:
-    return cluster.times.election_timeout_ms_max / 1000
+    return DISK_HANG_TIMEOUTS_MAX * cluster.times.election_timeout_ms_max / 1000
 
 
 def test_leader_with_a_stalled_disk_transfers_leadership_and_loses_nothing(guarded: GuardedFactory) -> None:
@@ -48,11 +50,11 @@ def test_time_without_cpu_delays_the_transfer_but_does_not_prevent_it(guarded: G
     cluster.run(0.2, STEP_S)
     stall_disks(cluster, "a")
     cluster.put("a", "waits for a's disk")
-    for timeouts in range(1, 8):
+    for timeouts in range(1, 4):
         for _ in range(10):
             cluster.run(stall_timeout_s(cluster) / 10, STEP_S)
             cluster.nodes["a"].raft.disk.exclude_starvation(stall_timeout_s(cluster) / 10)
-        assert (leaders(cluster) == ["a"]) == (timeouts < 5) or timeouts == 5
+        assert (leaders(cluster) == ["a"]) == (timeouts < 2) or timeouts == 2
 
 
 def test_leader_stays_when_every_disk_is_stalled(guarded: GuardedFactory) -> None:
@@ -90,7 +92,7 @@ def test_leader_stays_when_all_disks_are_equally_slow(guarded: GuardedFactory) -
     cluster.elect("a")
     cluster.run(0.2, STEP_S)
     term = cluster.term("a")
-    for number in range(5):
+    for number in range(2):
         stall_disks(cluster, "a", "b", "c")
         write = cluster.put("a", f"write {number}")
         cluster.run(2 * stall_timeout_s(cluster), STEP_S)
@@ -129,6 +131,34 @@ def test_member_with_a_storage_fault_leads_only_if_no_other_can(
         cluster.nodes[name].raft.disk.has_storage_fault = True
     cluster.run(0.2, STEP_S)
     cluster.crash("a")
-    cluster.run(10 * stall_timeout_s(cluster), STEP_S)
+    cluster.run(2 * stall_timeout_s(cluster), STEP_S)
     (leader,) = leaders(cluster)
     assert leader in winners
+
+
+def test_leader_that_is_always_behind_stays_while_its_disk_finishes_writes(guarded: GuardedFactory) -> None:
+    cluster = guarded()
+    cluster.elect("a")
+    stall_disks(cluster, "a")
+    for number in range(4):
+        cluster.put("a", f"{number} is being written")
+        cluster.disk_step("a")
+        cluster.put("a", f"{number} waits")
+        cluster.run(0.8 * stall_timeout_s(cluster))
+        assert leaders(cluster) == ["a"]
+
+
+def test_transfer_does_not_wait_for_the_slow_disk_of_the_leader(guarded: GuardedFactory) -> None:
+    cluster = guarded()
+    cluster.elect("a")
+    stall_disks(cluster, "a")
+    write = cluster.put("a", "is being written")
+    raft = cluster.nodes["a"].raft
+    transfer = LeadershipTransfer(raft.context, raft.successors, raft.send_timeout_now, "c")
+    for _ in range(40):
+        transfer.tick()
+        cluster.run(STEP_S, STEP_S)
+    assert leaders(cluster) == ["c"]
+    cluster.stalled_disks.clear()
+    cluster.run(0.2, STEP_S)
+    assert write.acknowledged

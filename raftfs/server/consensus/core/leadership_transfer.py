@@ -45,11 +45,20 @@ class LeadershipTransfer:
             self._paused_until_s = now_s + self._attempt_timeout_s
             self._next_attempt_s = now_s + 2 * self._attempt_timeout_s
             self._has_notified = False
-        can_notify = self.is_pausing_proposals and not self._has_notified and self._state.commit_index == last
+        can_notify = self.is_pausing_proposals and not self._has_notified and self._is_log_replicated(now_s)
         if can_notify and (to := self._choose_successor(last)):
             self._has_notified = True
             self._tried_voters.add(to)
             self._notify_successor(to)
+
+    def _is_log_replicated(self, now_s: float) -> bool:
+        """Return True if the whole log is committed. The leader's own disk may be too slow for that, so after half of
+        the pause it suffices that a majority of other members has the log, which the successor will commit."""
+        state = self._state
+        if state.commit_index == state.last_index:
+            return True
+        is_late = now_s >= self._paused_until_s - self._attempt_timeout_s / 2
+        return is_late and len(self._successors(state.last_index)) >= state.quorum_size
 
     def _choose_successor(self, index: int) -> str | None:
         """Return the best successor that has the log up to ``index``, preferring voters not tried before."""

@@ -457,14 +457,14 @@ class Raft:
         self.elections.may_campaign = (
             self.elections.may_vote and self.is_voter and self.disk.may_lead and self.rejoin.may_campaign
         )
-        due = self._clock() - self._last_transfer_s >= self.disk.stall_timeout_s
+        due = self._clock() - self._last_transfer_s >= self.context.contact_timeout_s
         if state.is_leader and state.peers and due and (self.disk.is_full or self.disk.should_step_down):
             self._last_transfer_s = self._clock()
             # Entries that wait for a stalled disk may exist on no other member, so the successor need not have them.
             if candidates := self.successors(state.commit_index if self.disk.should_step_down else state.last_index):
                 log.warning(
-                    "this node's disk is full, or slower than those of the other members: transferring the "
-                    "leadership to %s",
+                    "this node's disk %s: transferring the leadership to %s",
+                    "is full" if self.disk.is_full else "hangs",
                     candidates[0],
                 )
                 self.send_timeout_now(candidates[0])

@@ -91,6 +91,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     unchecked_chunks: int | None = None  # see Shortfall; None from releases that do not report it
     unchecked_bytes: int | None = None
     disks: tuple[DiskStatus, ...] = ()  # empty with a single disk, and from releases that do not report it
+    log_write_s: float | None = None  # see WriteLatency.median_s; None from releases that do not report it
+    was_slow_leader: bool = False  # it has recently given up the leadership; see SlowLeaderMonitor
 
     def for_disk(self, kind: DiskKind) -> NodeStatus:
         """Return this status with the sizes and the flag ``full`` of the disk that stores this kind of data."""
@@ -153,6 +155,7 @@ class ClusterView:
         self.encryption_problem: str | None = None  # as of the node's start
         self.permission_problem: Callable[[], str | None] = lambda: None
         self.storage_fault: str | None = None
+        self.slow_leader_notice: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
         self.peer_storage_faults: dict[str, str | None] = {}
         """Each peer's last report. A node on a frozen file system may stop responding."""
@@ -258,6 +261,7 @@ class ClusterView:
             permission_problem=self.permission_problem(),
             verifies_pages=self._reader.verifies_pages,
             listen_problem=self.listen_problem,
+            slow_leader_notice=self.slow_leader_notice,
             encryption_problem=self.encryption_problem if expects_encryption else None,
         )
 
@@ -357,6 +361,8 @@ class ClusterView:
             delaying_readers=self._holds.delaying,
             unchecked_chunks=None if unchecked is None else unchecked.chunks,
             unchecked_bytes=None if unchecked is None else unchecked.bytes,
+            log_write_s=self._consensus.log_latency.median_s,
+            was_slow_leader=self.slow_leader_notice is not None,
         )
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
