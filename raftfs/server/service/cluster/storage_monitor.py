@@ -31,6 +31,8 @@ class StorageMonitor:
         self._clock = context.clock
         self._cluster = cluster
         self.monitored: list[WriteHealth] = []
+        self._log_space = context.space
+        self._log_writes = 0  # as of the last round
         self._backoff = Backoff(limits.STORAGE_TRANSFER_PAUSE_S_MIN, limits.STORAGE_TRANSFER_PAUSE_S_MAX)
         self._last_transfer_s = -math.inf
         context.transport.set_handler("storage.probe", self._on_probe_request)
@@ -40,8 +42,12 @@ class StorageMonitor:
         self.monitored.append(WriteHealth(kind, storage))
 
     async def check_storage(self) -> None:
+        log_writes = self._consensus.log_latency.write_count
+        has_log_progress = log_writes != self._log_writes
+        self._log_writes = log_writes
         for health in self.monitored:
-            health.run_round(is_disk_full=self._spaces[health.kind].full)
+            space = self._spaces[health.kind]
+            health.run_round(is_disk_full=space.full, has_disk_progress=has_log_progress and space is self._log_space)
         fault = "; ".join(health.fault for health in self.monitored if health.fault is not None) or None
         if fault == self._cluster.storage_fault:
             return

@@ -46,8 +46,9 @@ class WriteHealth:
     def is_probing(self) -> bool:
         return self._probe is not None and not self._probe.done()
 
-    def run_round(self, *, is_disk_full: bool) -> None:
-        """Update ``fault``, and start a probe if one is due. Never waits for the disk."""
+    def run_round(self, *, is_disk_full: bool, has_disk_progress: bool = False) -> None:
+        """Update ``fault``, and start a probe if one is due. Never waits for the disk. ``has_disk_progress``: the Raft
+        log was synced on the same file system since the last round."""
         writes = self._storage.writes
         finished = writes.finished
         failed = writes.failed
@@ -62,7 +63,10 @@ class WriteHealth:
             error = probe.result() or error
             has_probed = True
         self._write_wait_rounds = self._write_wait_rounds + 1 if writes.pending and not has_progress else 0
-        self._probe_wait_rounds = self._probe_wait_rounds + 1 if self._probe is not None and not has_progress else 0
+        if self._probe is None or has_progress or has_disk_progress:
+            self._probe_wait_rounds = 0
+        else:
+            self._probe_wait_rounds += 1
         self._update_fault(error, has_probed)
 
         self._rounds_since_probe += 1

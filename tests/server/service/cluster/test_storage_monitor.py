@@ -171,7 +171,7 @@ class PausableStorage:
         self.is_running.wait()
 
 
-@pytest.mark.parametrize("finishes", ["nothing", "writes", "probes"])
+@pytest.mark.parametrize("finishes", ["nothing", "writes", "probes", "log"])
 async def test_disk_has_stalled_only_if_neither_writes_nor_probes_finish(finishes: str) -> None:
     storage = PausableStorage()
     health = WriteHealth("chunk", storage)
@@ -181,7 +181,7 @@ async def test_disk_has_stalled_only_if_neither_writes_nor_probes_finish(finishe
         with storage.writes:
             for _ in range(limits.STORAGE_STALL_ROUNDS + 1):
                 assert health.fault is None
-                health.run_round(is_disk_full=False)
+                health.run_round(is_disk_full=False, has_disk_progress=finishes == "log")
                 if finishes == "writes":
                     with storage.writes:
                         pass
