@@ -38,9 +38,11 @@ power() {
 planted() { "$bin/python" -m pytest -m deep tests/system/nemesis; }
 
 nemesis() {
+    [ -c /dev/fuse ] || modprobe fuse
     "$bin/raftfs-nemesis" --nodes 3 --duration 180 --seed 1 &&
         "$bin/raftfs-nemesis" --nodes 3 --duration 5 --faults fill-store && # alone, so that no restart helps
         "$bin/raftfs-nemesis" --nodes 5 --duration 60 --seed 2 && # an even seed forces state snapshots
+        "$bin/raftfs-nemesis" --nodes 3 --duration 120 --faults slow-disk,slow-disks,kill,kill-all,split,transfer &&
         "$bin/raftfs-nemesis" --nodes 3 --duration 180 --secure # with a new random seed
 }
 

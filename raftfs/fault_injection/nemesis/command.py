@@ -19,7 +19,7 @@ from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.nemesis.machine import check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.run import Options, run
-from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, FaultKind
+from raftfs.fault_injection.nemesis.schedule import DEFAULT_KINDS, FAULT_KINDS, FaultKind
 from raftfs.fault_injection.nemesis.trial import Report
 
 _EXIT_CODES: Final = {"clean": 0, "violated": 1, "undecided": 3}
@@ -46,7 +46,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         duration_s=args.duration,
         nodes=args.nodes,
         clients=args.clients,
-        kinds=tuple(args.faults.split(",")) if args.faults else FAULT_KINDS,
+        kinds=tuple(args.faults.split(",")) if args.faults else DEFAULT_KINDS,
         folder=args.dir,
         keep=args.keep,
         node_script=args.node_script,
@@ -107,7 +107,7 @@ def _build_parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--faults",
         type=_validate_fault_kinds,
-        help=f"inject only these faults (comma-separated): {', '.join(FAULT_KINDS)}",
+        help=f"inject only these faults (comma-separated; default: all but slow disks): {', '.join(FAULT_KINDS)}",
     )
     parser.add_argument("--secure", action="store_true", help="run the nodes and frontends with TLS and access control")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")

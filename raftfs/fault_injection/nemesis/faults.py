@@ -7,7 +7,8 @@ import random
 import signal
 import statistics
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from raftfs.common.thread_pool import to_thread
@@ -18,6 +19,7 @@ from raftfs.fault_injection.nemesis.network import HUB, DropRule, NamespaceNetwo
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.schedule import CLOCK_STEPS_S, Fault, FaultKind
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
+from raftfs.fault_injection.slow_disk import FAST, HARD_DISK, TEN_MB_PER_S, DiskModel, SlowDisk
 from raftfs.testing.processes import Process
 
 READY_S_MAX: Final = 20.0
@@ -25,6 +27,12 @@ _RESET_INTERVAL_S: Final = 0.3
 _LOSS_PERCENT: Final = (5, 30)
 _RATES_KBIT_PER_S: Final = (2_000, 20_000, 100_000)
 _ONE_WAY_DELAYS_S: Final = (0.01, 0.05, 0.15)
+_DISK_MODELS: Final = {
+    "a hard disk": HARD_DISK,
+    "10 MB/s": TEN_MB_PER_S,
+    "100 ms per request": DiskModel(latency_s=0.1),
+    "300 ms per flush": DiskModel(flush_s=0.3),
+}
 
 _CLOCK_POLL_S: Final = 0.5
 _WORKER_POLL_S: Final = 0.2
@@ -33,7 +41,14 @@ _WORKER_POLL_S: Final = 0.2
 class Nemesis:
     """Injects faults. ``injected`` counts those that took effect, and ``log`` describes each one with its targets."""
 
-    def __init__(self, servers: ServerProcesses, network: NamespaceNetwork, observer: ClusterObserver) -> None:
+    def __init__(
+        self,
+        servers: ServerProcesses,
+        network: NamespaceNetwork,
+        observer: ClusterObserver,
+        slow_disks: Mapping[str, SlowDisk] | None = None,
+    ) -> None:
+        self._slow_disks = slow_disks or {}
         self._servers, self._network, self._observer = servers, network, observer
         self._membership = MembershipFaults(servers, observer)
         self._full_store = FullStoreFault(servers)
@@ -77,6 +92,8 @@ class Nemesis:
             "full-disk": self._fill_one_disk,
             "full-disks": self._fill_majority_disks,
             "fill-store": self._fill_cluster_with_files,
+            "slow-disk": self._slow_down_one_disk,
+            "slow-disks": self._slow_down_all_disks,
             "clock": self._step_one_clock,
             "clocks": self._step_all_clocks,
             "rolling-restart": self._rolling_restart,
@@ -307,6 +324,27 @@ class Nemesis:
             for node in nodes:
                 await asyncio.shield(to_thread(self._servers.restore_free_space, node))
         return f"no room on {' '.join(nodes)}"
+
+    async def _slow_down_one_disk(self, node: str, fault: Fault, rng: random.Random) -> str:
+        return await self._slow_down_disks([node], fault, rng)
+
+    async def _slow_down_all_disks(self, node: str, fault: Fault, rng: random.Random) -> str:
+        """Also kill ``node`` half of the time, so that elections and restarts meet slow disks."""
+        steps = [self._slow_down_disks(list(self._servers.nodes), fault, rng)]
+        if rng.random() < 0.5:
+            steps.append(self._kill_and_restart([node], replace(fault, duration_s=fault.duration_s / 2)))
+        return "; ".join(await asyncio.gather(*steps))
+
+    async def _slow_down_disks(self, nodes: Sequence[str], fault: Fault, rng: random.Random) -> str:
+        speed = rng.choice(list(_DISK_MODELS))
+        try:
+            for node in nodes:
+                self._slow_disks[node].set_model(_DISK_MODELS[speed])
+            await asyncio.sleep(fault.duration_s)
+        finally:
+            for node in nodes:
+                self._slow_disks[node].set_model(FAST)
+        return f"{speed} for {' '.join(nodes)}"
 
     async def _step_one_clock(self, node: str, fault: Fault, rng: random.Random) -> str:
         return await self._step_clocks({node: rng.choice(CLOCK_STEPS_S)}, fault)

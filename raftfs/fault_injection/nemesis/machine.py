@@ -118,17 +118,18 @@ class TmpfsDisk:
         self._capacity = DISK_BYTES if free_bytes is None else min(self._used_bytes() + free_bytes, DISK_BYTES)
         self.restore_free_space()
 
-    def wipe(self) -> None:
-        """Delete all files. No process may be using the disk."""
-        for one in self.mountpoint.iterdir():
-            shutil.rmtree(one) if one.is_dir() else one.unlink()
-
     def _used_bytes(self) -> int:
         found = os.statvfs(self.mountpoint)
         return (found.f_blocks - found.f_bfree) * found.f_frsize
 
     def _resize(self, size: int) -> None:
         run_program("mount", "-o", f"remount,size={size}", str(self.mountpoint))
+
+
+def wipe_disk(mountpoint: Path) -> None:
+    """Delete all files. No process may be using the disk."""
+    for one in mountpoint.iterdir():
+        shutil.rmtree(one) if one.is_dir() else one.unlink()
 
 
 def clean_up(run_id: str | None = None, scope: ResourceNaming = NEMESIS_SCOPE) -> list[str]:

@@ -6,7 +6,8 @@ import asyncio
 import math
 import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -16,13 +17,28 @@ from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.disk_checks import find_missing_replicas, wait_until_no_leaks
 from raftfs.fault_injection.nemesis.faults import Nemesis
 from raftfs.fault_injection.nemesis.lease_availability import LeaseAvailabilityCheck
-from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import (
+    DISK_BYTES,
+    CannotRun,
+    RunIdReservation,
+    TmpfsDisk,
+    check_prerequisites,
+    clean_up,
+)
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.open_files import STORED, small_parts
 from raftfs.fault_injection.nemesis.operations import FRAMED, ClientResults
-from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, Fault, FaultKind, generate_schedule
+from raftfs.fault_injection.nemesis.schedule import (
+    DEFAULT_KINDS,
+    FULL_DISK_KINDS,
+    SLOW_DISK_KINDS,
+    Fault,
+    FaultKind,
+    generate_schedule,
+)
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, SMALL_LOG_OPTIONS, ServerProcesses
 from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
+from raftfs.fault_injection.slow_disk import SlowDisk
 
 _FAULT_TAIL_S_MAX: Final = 600.0
 """How long the last fault may continue after the end of the run, because replacing a member is slow."""
@@ -54,7 +70,7 @@ class Options:
     duration_s: float = 180.0
     nodes: int = 3
     clients: int = 6
-    kinds: tuple[FaultKind, ...] = FAULT_KINDS
+    kinds: tuple[FaultKind, ...] = DEFAULT_KINDS
     folder: Path | None = None
     keep: bool = False
     node_script: Path | None = None
@@ -64,18 +80,28 @@ class Options:
 
 def run(options: Options) -> Report:
     """Run the test, as root. Raise CannotRun if a prerequisite is missing, and ConfigError for invalid options."""
+    has_slow_disks = not SLOW_DISK_KINDS.isdisjoint(options.kinds)
+    if has_slow_disks and not FULL_DISK_KINDS.isdisjoint(options.kinds):
+        raise CannotRun(f"slow disks cannot be combined with these faults: {', '.join(sorted(FULL_DISK_KINDS))}")
     check_prerequisites()
     claim = RunIdReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-nemesis-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     names = [f"n{number}" for number in range(1, options.nodes + 1)]
+    open_disks = ExitStack()
     try:
         spare = f"n{options.nodes + 1}"
         network = NamespaceNetwork(claim.run_id, [*names, spare, *FRONTENDS])
         network.up()
+        roots = {name: claim.directory / name for name in [*names, spare]}
+        disks: dict[str, TmpfsDisk] = {}
+        slow_disks: dict[str, SlowDisk] = {}
+        for name, root in roots.items():
+            if has_slow_disks:
+                slow_disks[name] = open_disks.enter_context(SlowDisk(root, size_bytes=2 * DISK_BYTES))
+            else:
+                disks[name] = TmpfsDisk(root)
         with network.enter_hub_namespace():
-            disks = {name: TmpfsDisk(claim.directory / name) for name in [*names, spare]}
-            roots = {name: disk.mountpoint for name, disk in disks.items()}
             servers = ServerProcesses(
                 folder,
                 network,
@@ -89,7 +115,7 @@ def run(options: Options) -> Report:
                 is_secure=options.is_secure,
             )
             try:
-                report = asyncio.run(_run_trial(options, network, servers))
+                report = asyncio.run(_run_trial(options, network, servers, slow_disks))
             except ExceptionGroup as errors:
                 raise errors.exceptions[0] from errors  # a fault that could not be injected
             finally:
@@ -108,8 +134,11 @@ def run(options: Options) -> Report:
             shutil.rmtree(folder)
         return report
     finally:
-        claim.release()
-        clean_up(claim.run_id)
+        try:
+            open_disks.close()
+        finally:
+            claim.release()
+            clean_up(claim.run_id)
 
 
 def _node_options(seed: int) -> dict[str, Any]:
@@ -118,18 +147,23 @@ def _node_options(seed: int) -> dict[str, Any]:
     return {**options, **_QUICK_COLLECTION, "reserve_bytes": _SMALL_RESERVE_BYTES}
 
 
-async def _run_trial(options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> Report:
+async def _run_trial(
+    options: Options, network: NamespaceNetwork, servers: ServerProcesses, slow_disks: Mapping[str, SlowDisk]
+) -> Report:
     with small_parts():
-        return await _NemesisTrial(options, network, servers).run()
+        return await _NemesisTrial(options, network, servers, slow_disks).run()
 
 
 class _NemesisTrial(FaultTrial):
-    def __init__(self, options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> None:
+    def __init__(
+        self, options: Options, network: NamespaceNetwork, servers: ServerProcesses, slow_disks: Mapping[str, SlowDisk]
+    ) -> None:
         workload = Workload(servers, options.seed, options.clients)
         super().__init__(Report(options.seed, options.duration_s, options.nodes), servers, workload)
         self._options, self._network = options, network
         self._faults = generate_schedule(options.seed, servers.nodes, options.duration_s, options.kinds)
-        self._nemesis = Nemesis(servers, network, self.observer)
+        self._nemesis = Nemesis(servers, network, self.observer, slow_disks)
+        self.disks_hang = bool(slow_disks)
         self._lease_check = LeaseAvailabilityCheck(servers, network, self.observer, options.seed)
 
     async def inject_faults(self) -> None:

@@ -24,6 +24,8 @@ FaultKind = Literal[
     "full-disk",
     "full-disks",
     "fill-store",
+    "slow-disk",
+    "slow-disks",
     "clock",
     "clocks",
     "rolling-restart",
@@ -37,6 +39,10 @@ FaultKind = Literal[
 ]
 
 FAULT_KINDS: Final[tuple[FaultKind, ...]] = FaultKind.__args__  # type: ignore[attr-defined]
+FULL_DISK_KINDS: Final[frozenset[FaultKind]] = frozenset(("full-disk", "full-disks", "fill-store"))
+SLOW_DISK_KINDS: Final[frozenset[FaultKind]] = frozenset(("slow-disk", "slow-disks"))
+DEFAULT_KINDS: Final = tuple(kind for kind in FAULT_KINDS if kind not in SLOW_DISK_KINDS)
+"""The disks of one run can either shrink or slow down."""
 
 _FIRST_FAULT_AT_S: Final = 3.0
 _GAP_RANGE_S: Final = (0.5, 2.5)
@@ -59,6 +65,8 @@ _DURATION_RANGES_S: Final[dict[FaultKind, tuple[float, float]]] = {
     "full-disk": (2.0, 6.0),
     "full-disks": (2.0, 4.0),
     "fill-store": (2.0, 2.0),  # as long as it takes
+    "slow-disk": (3.0, 9.0),
+    "slow-disks": (3.0, 9.0),
     "clock": (1.0, 4.0),
     "clocks": (1.0, 4.0),
     "rolling-restart": (1.0, 1.0),  # as long as the restarts take
@@ -90,7 +98,7 @@ class Fault:
 
 
 def generate_schedule(
-    seed: int, nodes: Sequence[str], duration_s: float, kinds: Sequence[FaultKind] = FAULT_KINDS
+    seed: int, nodes: Sequence[str], duration_s: float, kinds: Sequence[FaultKind] = DEFAULT_KINDS
 ) -> list[Fault]:
     """Return the faults of a run. Each kind occurs once, in random order, before any kind is repeated."""
     rng = random.Random(f"schedule/{seed}")

@@ -25,7 +25,7 @@ import tomli_w
 from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.fault_injection.nemesis import clock
 from raftfs.fault_injection.nemesis.credentials import Credentials
-from raftfs.fault_injection.nemesis.machine import TmpfsDisk, find_libfaketime
+from raftfs.fault_injection.nemesis.machine import TmpfsDisk, find_libfaketime, wipe_disk
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn, stop_processes
 
@@ -63,7 +63,7 @@ class ServerProcesses:
 
     ``roots`` maps each node, a host of ``network``, to the parent of its data directory. FRONTENDS are hosts too. The
     cluster starts with all nodes except ``spare``, which may be added later. ``nodes`` are the current members, which
-    faults can target. ``disks`` can be filled and wiped. ``node_script`` is a Python file that runs instead of
+    faults can target. ``disks`` can be filled. ``node_script`` is a Python file that runs instead of
     ``raftfs``, to test that the nemesis detects a broken node; ``gateway_script`` is the same for the gateways.
     ``gateways`` maps each S3 gateway to its node. With ``has_gateways``, every initial node has one. With
     ``is_secure``, the nodes and frontends use TLS and access control; the S3 ports never use TLS.
@@ -220,7 +220,7 @@ class ServerProcesses:
             self._being_wiped.add(name)
         try:
             self.kill([name])
-            self._disks[name].wipe()
+            wipe_disk(self._roots[name])
             self.wipe_counts[name] += 1
         finally:
             self._being_wiped.discard(name)

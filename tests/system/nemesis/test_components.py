@@ -12,7 +12,7 @@ import pytest
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis import bodies, clock
 from raftfs.fault_injection.nemesis.command import main
-from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, generate_schedule
+from raftfs.fault_injection.nemesis.schedule import DEFAULT_KINDS, generate_schedule
 
 NODES = ["n1", "n2", "n3"]
 
@@ -25,7 +25,7 @@ def test_seed_determines_the_schedule() -> None:
 @pytest.mark.parametrize("seed", range(20))
 def test_four_minute_schedule_has_every_fault_kind_and_ends_on_time(seed: int) -> None:
     faults = generate_schedule(seed, NODES, 240)
-    assert {fault.kind for fault in faults} == set(FAULT_KINDS)
+    assert {fault.kind for fault in faults} == set(DEFAULT_KINDS)
     assert all(fault.at_s >= 3 and fault.at_s + fault.duration_s <= 240.1 for fault in faults)
     assert all(fault.node in (*NODES, "leader") for fault in faults)
 
