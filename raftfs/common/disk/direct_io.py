@@ -15,8 +15,8 @@ if sys.platform != "win32":
 _BTRFS_IOC_GET_FEATURES: Final = 0x80189439  # returns 24 bytes
 
 
-def try_write_direct(fd: int, data: bytes | bytearray | memoryview) -> bool:
-    """Write ``data`` to the start of a file with O_DIRECT, and wait for the disk. The file still needs an fsync.
+def try_write_direct(fd: int, data: bytes | bytearray | memoryview, offset: int = 0) -> bool:
+    """Write ``data`` at ``offset`` with O_DIRECT, and wait for the disk. The file still needs an fsync.
 
     Return False if the platform or file system has no direct I/O, if the data is not aligned as it requires, or on
     Btrfs, which does not compress direct writes. The caller must then write all of the data normally. May raise
@@ -27,11 +27,11 @@ def try_write_direct(fd: int, data: bytes | bytearray | memoryview) -> bool:
     flags = fcntl.fcntl(fd, fcntl.F_GETFL)
     try:
         fcntl.fcntl(fd, fcntl.F_SETFL, flags | os.O_DIRECT)
-        fsync.write_all(fd, data)
+        fsync.write_all(fd, data, offset)
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
-        fcntl.fcntl(fd, fcntl.F_SETFL, flags)
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags & ~os.O_DIRECT)
         return False
     return True
 

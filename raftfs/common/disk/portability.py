@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 _RWF_NOWAIT: Final = 8
+_SYNC_FILE_RANGE_WRITE_AND_WAIT: Final = 7
 _seek_lock: Final = threading.Lock()
 _thread_state: Final = threading.local()
 
@@ -157,6 +158,29 @@ def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
     comes from the disk. A ``size`` of 0 extends to the end of the file. A no-op on macOS, which has no such call."""
     if sys.platform == "linux":
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
+
+
+def write_back(file: int) -> None:
+    """Send a file's modified pages to the disk and wait for it, where the system can. This makes nothing durable.
+
+    Raises OSError if the disk rejects them. A later fsync may not report that error again.
+    """
+    if sys.platform == "linux":
+        import ctypes
+
+        if _find_sync_file_range()(file, 0, 0, _SYNC_FILE_RANGE_WRITE_AND_WAIT):
+            number = ctypes.get_errno()
+            if number not in (errno.ENOSYS, errno.ENOTSUP, errno.EPERM):  # a sandbox may not offer the call
+                raise OSError(number, os.strerror(number))
+
+
+@cache
+def _find_sync_file_range() -> Callable[[int, int, int, int], int]:
+    import ctypes
+
+    function = ctypes.CDLL(None, use_errno=True).sync_file_range
+    function.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
+    return function
 
 
 def prefetch_file(file: int, start: int = 0, size: int = 0) -> None:

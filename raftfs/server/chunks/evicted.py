@@ -16,6 +16,7 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.common.disk.space import Space, is_out_of_space
+from raftfs.server.chunks.paced_deletions import DeletionPace
 
 
 class _EvictedFile(NamedTuple):
@@ -82,11 +83,13 @@ class EvictedReplicas:
         shortfall_bytes = self._free_space_shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
         now_s = time.time()
         deleted = 0
+        pace = DeletionPace()
         for file in self._list_files():
             if file.modified_s > now_s:
                 os.utime(file.path)  # the clock was wrong at the time of the eviction
             if now_s - file.modified_s >= limits.TRIMMED_S or self._is_on_witness:
                 Path(file.path).unlink(missing_ok=True)
+                pace.note_deleted(Path(file.path))
                 deleted += 1
                 shortfall_bytes -= file.size
         while shortfall_bytes > 0 and (oldest := heapq.nsmallest(limits.TRIMMED_SORTED_CHUNKS_MAX, self._list_files())):
@@ -94,6 +97,7 @@ class EvictedReplicas:
                 if shortfall_bytes <= 0:
                     break
                 Path(file.path).unlink(missing_ok=True)
+                pace.note_deleted(Path(file.path))
                 deleted += 1
                 shortfall_bytes -= file.size
         if deleted and self._space is not None:

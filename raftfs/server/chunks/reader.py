@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -35,12 +36,17 @@ class ChunkReader:
     corrupt yields None; ``ChunkStore`` tells these apart. ``verify_once``: as there."""
 
     def __init__(self, root: Path, *, verify_once: bool = False) -> None:
+        self._root = root
         self._slot_prefixes = [f"{root}/{slot:02x}/" for slot in range(FOLDERS)]
         self._verify_once = verify_once
         # digest → ``file_fingerprint`` of the chunk's file when it was verified
         self._verified: dict[bytes, tuple[int, ...]] = {}
         self._checksum_cache = block_checksums.ChecksumCache()
-        self._has_block_checksums = not verify_once and block_checksums.is_supported(str(root))
+
+    @cached_property
+    def _has_block_checksums(self) -> bool:
+        """Determined at the first use, because a gateway creates its reader on the event loop."""
+        return not self._verify_once and block_checksums.is_supported(str(self._root))
 
     def try_get(self, digest: bytes) -> bytes | None:
         """Return a chunk's verified data, or None on any failure."""

@@ -154,7 +154,8 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     chunk_space: Space  # the same object, unless the chunks have their own disk
     reader: Reader  # reads the node's database on the event loop
     housekeeping: DatabaseReaderThread  # reads the database in a thread, for background work
-    workers: WorkerPool
+    workers: WorkerPool  # for reads and hashing
+    writers: WorkerPool  # for bulk writes, which wait for their turn at the disk
     background: BackgroundTasks
     verify_pages: Callable[[int, int], int]  # see IntegrityChecker.verify_pages
     buckets: BucketCache

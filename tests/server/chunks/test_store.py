@@ -286,6 +286,14 @@ def test_deletion_is_made_durable_on_request(store: ChunkStore) -> None:
     assert system_calls(store.sync_deletions) == ["fsync"]
 
 
+def test_mass_deletion_is_synced_in_batches(store: ChunkStore) -> None:
+    for count, calls in ((10, []), (300, ["fsync"])):
+        contents = [b"%d" % number for number in range(count)]
+        store.put_many({hash_chunk(data): data for data in contents})
+        assert system_calls(lambda: collect(store, grace_s=0)) == calls
+        assert not list(store.digests())
+
+
 def test_repeated_put_restarts_the_grace_period(store: ChunkStore, clock: Clock) -> None:
     store.put(DIGEST, DATA)
     collect(store)

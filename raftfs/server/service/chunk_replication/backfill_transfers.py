@@ -41,6 +41,7 @@ class BackfillTransfers:
         self._replicas = replicas
         self._store = replicas.store
         self._workers = context.workers
+        self._writers = context.writers
         self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
         self._storing_batches = asyncio.Semaphore(limits.BACKFILL_STORING_BATCHES)
         # Not less than the default: what a page leaves undone must be checked and located again.
@@ -108,7 +109,7 @@ class BackfillTransfers:
         try:
             chunks = await self._replicas.fetcher.fetch_batch(peer, [ref.digest for ref in refs])
             async with self._storing_batches:
-                await self._workers.run(self._store_batch, chunks)
+                await self._writers.run(self._store_batch, chunks)
         except (StorageFull, OSError) as error:
             if isinstance(error, OSError):  # the disk space monitor logs a full disk
                 _log.warning("fetched chunks but cannot store them: %s", error)

@@ -76,10 +76,10 @@ class ChunkFetcher:
         return self._health.links.max_concurrent_fetches()
 
     async def filter_not_in_flight(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        """Return the chunks that the leader is not already sending to this node. Over a slow link, chunks arrive long
-        after the log entries that reference them."""
+        """Return the chunks that the leader is not already sending to this node. With a slow link or disk, chunks
+        arrive long after the log entries that reference them."""
         leader = self._consensus.leader_id
-        if leader is None or not self._health.links.is_link_active(leader):
+        if leader is None or not self._health.links.may_have_trailing_transfers(leader):
             return refs
         flags = b""
         for start in range(0, len(refs), limits.BACKFILL_FETCH_CHUNKS):

@@ -40,7 +40,7 @@ class _QueuedChunk(NamedTuple):
 
 class GroupCommit:
     """Groups chunks for fsync. A group closes when the previous one is synced, at GROUP_CHUNKS_MAX chunks, after
-    GROUP_S_MAX, or on ``close_group``."""
+    GROUP_S_MAX once its first chunk is written, or on ``close_group``."""
 
     def __init__(self, store: ChunkStore, workers: WorkerPool, background: BackgroundTasks) -> None:
         self._store, self._workers, self._background = store, workers, background
@@ -48,6 +48,8 @@ class GroupCommit:
         self._last_fsync: asyncio.Task[None] | None = None  # of the newest group
         self._queue: list[_QueuedChunk] = []  # small chunks that wait for the next batch
         self._running_batches = 0
+        # Further chunks wait here, where they occupy no thread, and are dropped if their caller is cancelled.
+        self._write_slots = asyncio.Semaphore(limits.LARGE_WRITES_AT_ONCE_MAX)
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
         """Make chunks (digest → bytes) durable on this node. ``grouped``: more chunks will follow, so the fsync may
@@ -63,12 +65,13 @@ class GroupCommit:
     async def _store_chunks(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool) -> None:
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
-            if grouped:
+            is_large = len(data) > limits.BATCHED_CHUNK_BYTES_MAX
+            if grouped or (is_large and self._write_slots.locked()):  # behind a backlog, sharing costs no time
                 await self.put_with_shared_fsync(digest, data, verified=verified)
                 return
             self.close_group()  # this may be the last chunk of its body, so the group need not wait for more
-            if len(data) > limits.BATCHED_CHUNK_BYTES_MAX:
-                await self._workers.run(self._store.put, digest, data, verified=verified)
+            if is_large:
+                await self.put(digest, data, verified=verified)
                 return
             stored = asyncio.get_running_loop().create_future()
             self._queue.append(_QueuedChunk(digest, data, verified, stored))
@@ -119,14 +122,21 @@ class GroupCommit:
             return [error] if len(batch) == 1 else [self._put_batch([chunk])[0] for chunk in batch]
         return [None] * len(batch)
 
+    async def put(self, digest: bytes, data: Data, *, verified: bool) -> None:
+        """Store a chunk like ``ChunkStore.put``, with an fsync of its own."""
+        async with self._write_slots:
+            await self._workers.run(self._store.put, digest, data, verified=verified)
+
     async def put_with_shared_fsync(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
+        await self._write_slots.acquire()
         group = self._open_group = self._open_group or self._start_group()
         group.writes.append(
             write := asyncio.create_task(
                 self._workers.run(self._store.write, {digest: data}, verified=verified), context=fresh_context()
             )
         )
+        write.add_done_callback(lambda _: self._write_slots.release())
         del data
         if len(group.writes) == limits.GROUP_CHUNKS_MAX:
             self.close_group()
@@ -155,6 +165,8 @@ class GroupCommit:
         with suppress(TimeoutError):
             async with asyncio.timeout(limits.GROUP_S_MAX):
                 await group.closed.wait()
+        if not group.closed.is_set():  # the disk is slow, and may not have begun with this group
+            await asyncio.wait(group.writes[:1])
         if self._open_group is group:
             self._open_group = None
         # The group accepts no more writes, so none can be acknowledged by an fsync that did not cover it.

@@ -89,6 +89,10 @@ class LinkMonitor:
     def is_link_active(self, member: str) -> bool:
         return self._now() - self.last_activity_s([member]) < _ACTIVITY_WINDOW_S
 
+    def may_have_trailing_transfers(self, member: str) -> bool:
+        """Return True if chunks from the member may still be under way, or waiting for this node's disk."""
+        return self._now() - self.last_activity_s([member]) < _TRAILING_S_MAX
+
     def is_link_slow_and_active(self, member: str) -> bool:
         return self.is_link_active(member) and self.is_link_slow(member)
 

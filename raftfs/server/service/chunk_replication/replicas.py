@@ -34,7 +34,7 @@ class Replicas(CorruptChunkTracker):
         self._transport, self._workers, self._background = context.transport, context.workers, context.background
         self._reader = context.reader
         self._fetches_in_flight: dict[bytes, asyncio.Task[bytes]] = {}  # shared by all callers for a digest
-        groups = GroupCommit(store, context.workers, context.background)
+        groups = self._groups = GroupCommit(store, context.writers, context.background)
         health = PeerHealth(context, store)
         self.pusher = ChunkPusher(context, groups, health, self.counters)
         self.fetcher = ChunkFetcher(context, health)
@@ -163,7 +163,7 @@ class Replicas(CorruptChunkTracker):
         self.counters.fetched_bytes += len(data)
         if not self._is_assigned_here(ref.digest):
             self._chunk_cache.add(ref.digest, data)
-        elif await self._workers.run(self._try_store_locally, ref, data):
+        elif await self._try_store_locally(ref, data):
             self.resolve_corruption(ref.digest, peer)
         return data
 
@@ -183,9 +183,9 @@ class Replicas(CorruptChunkTracker):
         candidates = await self._workers.run(lambda: list(filter(self.store.has_replica_set_aside, digests)))
         return {digest for digest in candidates if await self.restore_local_replica(digest)}
 
-    def _try_store_locally(self, ref: ChunkRef, data: bytes) -> bool:
+    async def _try_store_locally(self, ref: ChunkRef, data: bytes) -> bool:
         try:
-            self.store.put(ref.digest, data, verified=True)
+            await self._groups.put(ref.digest, data, verified=True)
         except StorageFull:  # already logged by the disk space monitor
             return False
         except OSError as error:
