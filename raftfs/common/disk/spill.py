@@ -11,20 +11,25 @@ import errno
 import os
 import tempfile
 import threading
+import time
 import weakref
 import zlib
 from collections import deque
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache
 from queue import SimpleQueue
 from typing import Final
 
+from raftfs.common.disk import portability
+from raftfs.common.disk.write_pacing import WriteBehind
 from raftfs.common.workers import Budget, Gauge
 from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN, SPILL_THREADS
 
 SPILL_POOL: Final = ThreadPoolExecutor(SPILL_THREADS, "raftfs-spill")
-"""Runs the blocking functions of this module, so that a slow temporary directory delays no other work."""
+"""Runs ``write_blocks``, so that a slow temporary directory delays no other work."""
+SPILL_READ_POOL: Final = ThreadPoolExecutor(SPILL_THREADS, "raftfs-spill-reads")
 
 _SPACE: Final = Budget(Gauge.SPILL_FILE_BYTES, SPILL_FILE_BYTES_MAX)
 _lock: Final = threading.Lock()
@@ -33,18 +38,47 @@ _open_files: Final = weakref.WeakValueDictionary[str, "_BlockFile"]()  # by dire
 
 def spill_directory() -> str:
     """Return TMPDIR or else /var/tmp, which unlike /tmp is rarely in memory. Containers often allow only /tmp."""
-    return os.environ.get("TMPDIR") or ("/var/tmp" if os.access("/var/tmp", os.W_OK) else "/tmp")
+    return os.environ.get("TMPDIR") or _default_directory()
+
+
+@cache  # the event loop needs it for messages, and must not wait for the disk
+def _default_directory() -> str:
+    return "/var/tmp" if os.access("/var/tmp", os.W_OK) else "/tmp"
+
+
+class _PacedFile:
+    """Limits the modified blocks in the page cache, because the disk may also hold a node's log. The few blocks that a
+    few clients keep reusing are never forced out."""
+
+    def __init__(self, fd: int) -> None:
+        self.fd = fd
+        self._lock = threading.Lock()
+        self._dirty_offsets: set[int] = set()
+        self._write_behind = WriteBehind(self._write_back, time.monotonic)
+
+    def write_block(self, data: bytes | bytearray, offset: int) -> None:
+        if os.pwrite(self.fd, data, offset) != len(data):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        with self._lock:
+            if offset not in self._dirty_offsets:
+                self._dirty_offsets.add(offset)
+                self._write_behind.add(len(data))
+
+    def _write_back(self) -> None:
+        self._dirty_offsets.clear()
+        portability.write_back(self.fd)
 
 
 class _BlockFile:
     def __init__(self, directory: str) -> None:
         with tempfile.TemporaryFile(buffering=0, dir=directory) as file:
             self.fd = os.dup(file.fileno())
+        self.paced = _PacedFile(self.fd)
         # Finalizers run at any point of any thread, so they must take no lock. This queue's ``put`` needs none.
         self.released_offsets = SimpleQueue[int | None]()
         self._free_offsets = deque[int]()
         self._size = 0
-        arguments = (self.fd, self.released_offsets, self._free_offsets)
+        arguments = (weakref.ref(self), self.paced, self.released_offsets, self._free_offsets)
         threading.Thread(target=_wipe_released_blocks, args=arguments, name="raftfs-spill-wipe", daemon=True).start()
         weakref.finalize(self, self.released_offsets.put, None).atexit = False
 
@@ -63,14 +97,21 @@ class _BlockFile:
             return self._size - SLOW_CLIENT_BLOCK_BYTES
 
 
-def _wipe_released_blocks(fd: int, released_offsets: SimpleQueue[int | None], free_offsets: deque[int]) -> None:
+def _wipe_released_blocks(
+    owner: weakref.ref[_BlockFile],
+    file: _PacedFile,
+    released_offsets: SimpleQueue[int | None],
+    free_offsets: deque[int],
+) -> None:
     """Overwrite each released block, and only then allow its reuse. At None, close the file, which frees its space."""
     zeros = bytes(SLOW_CLIENT_BLOCK_BYTES)
     while (offset := released_offsets.get()) is not None:
+        if owner() is None:  # the whole file is about to be deleted
+            continue
         with suppress(OSError):  # the block's next write reports a failing disk
-            os.pwrite(fd, zeros, offset)
+            file.write_block(zeros, offset)
         free_offsets.append(offset)
-    os.close(fd)
+    os.close(file.fd)
     _SPACE.report(0)  # a newer file reports its size again when it grows
 
 
@@ -121,6 +162,5 @@ def _current_file() -> _BlockFile:
 def _write_block(file: _BlockFile, data: bytearray) -> SpilledBlock:
     offset = file.allocate()
     block = SpilledBlock(file, offset, zlib.crc32(data))  # created first, so that a failed write frees its place
-    if os.pwrite(file.fd, data, offset) != len(data):
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    file.paced.write_block(data, offset)
     return block

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from itertools import islice
 from typing import Final, TypeVar
 
-from raftfs.common.disk.spill import SPILL_POOL, SpilledBlock, spill_directory, write_blocks
+from raftfs.common.disk.spill import SPILL_POOL, SPILL_READ_POOL, SpilledBlock, spill_directory, write_blocks
 from raftfs.common.net.buffers import new_buffer
 from raftfs.common.net.client_pace import ClientPace
 from raftfs.common.workers import Budget, Gauge
@@ -207,7 +207,7 @@ class Spool:
         first, skipped = divmod(start - self.start, SLOW_CLIENT_BLOCK_BYTES)
         blocks = list(islice(self._blocks, first, math.ceil((stop - self.start) / SLOW_CLIENT_BLOCK_BYTES)))
         try:
-            data = await asyncio.get_running_loop().run_in_executor(SPILL_POOL, _read_blocks, blocks, in_memory)
+            data = await asyncio.get_running_loop().run_in_executor(SPILL_READ_POOL, _read_blocks, blocks, in_memory)
         except OSError as error:
             raise Unavailable(
                 f"cannot read buffered data back from {spill_directory()}: {error}", outcome="not_applied"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
 from pathlib import Path
+from typing import Final
 
+from raftfs.common.disk import portability
+from raftfs.common.disk.write_pacing import WriteBehind
 from raftfs.compatibility.formats import Since
 from raftfs.errors import CorruptData
 from raftfs.server.state.reader import Reader
@@ -22,20 +26,44 @@ from raftfs.server.state.storage.schema import (
     wal_references_lost_bytes,
 )
 
+_STEPS_PER_CHECK: Final = 20_000  # of SQLite's virtual machine: a few thousand rows. Each check waits for the GIL.
+_CONTENT_BYTES_PER_CHECK: Final = 256 * 1024
 
-def copy_database(source: Path, target: Path) -> bool:
+
+class _CopyPace:
+    """Writes the growing copy back at the disk's pace. The kernel would queue all of it ahead of the log."""
+
+    def __init__(self, path: Path, clock: Callable[[], float]) -> None:
+        self._path = path
+        self._size = 0
+        self._write_behind = WriteBehind(self._write_back, clock)
+
+    def check(self) -> None:
+        with suppress(OSError):  # the copy is never synced, and is verified instead
+            size = os.stat(self._path).st_size
+            self._write_behind.add(size - self._size)
+            self._size = size
+
+    def _write_back(self) -> None:
+        with self._path.open("rb") as file:  # closing it drops SQLite's locks, but the copy has no other user
+            portability.write_back(file.fileno())
+
+
+def copy_database(source: Path, target: Path, clock: Callable[[], float] = lambda: 0.0) -> bool:
     """Copy the database, including the contents of its pack files, into the new file ``target``, without an fsync.
 
     Return False if some contents are corrupt: the copy marks them as missing, and its recipient fetches them
-    separately. Blocks only the calling thread. Raises StorageFull, CorruptData.
+    separately. Blocks only the calling thread. ``clock`` measures the disk's speed. Raises StorageFull, CorruptData.
     """
     with closing(open_reader(source)) as db, closing(open_reader(source)) as before:
         try:
             # This open transaction prevents the deletion of the packs that the copy initially references.
             before.execute("BEGIN")
             before.execute("SELECT 1 FROM meta").fetchone()
+            pace = _CopyPace(target, clock)
+            db.set_progress_handler(pace.check, _STEPS_PER_CHECK)
             db.execute("VACUUM INTO ?", (str(target),))
-            return _inline_packed_contents(target, before.packs)
+            return _inline_packed_contents(target, before.packs, pace)
         except SQLITE_ERRORS as error:
             raise translate_error_or_abort(source, error) from error
 
@@ -57,7 +85,7 @@ def estimate_copy_size(source: Path) -> int:
     return size
 
 
-def _inline_packed_contents(copy: Path, packs: PackReader) -> bool:
+def _inline_packed_contents(copy: Path, packs: PackReader, pace: _CopyPace) -> bool:
     """Replace the pack locations in a copied database with the bytes. Return False if some contents are corrupt."""
     is_complete = True
     with closing(sqlite3.connect(copy, isolation_level=None)) as db:
@@ -72,12 +100,19 @@ def _inline_packed_contents(copy: Path, packs: PackReader) -> bool:
 
         def inlined_rows() -> Iterator[tuple[int, bytes | int]]:
             nonlocal is_complete
+            unchecked_bytes = 0
             for content, stored in db.execute("SELECT id, data FROM placed ORDER BY id"):
                 try:
-                    yield content, packs.read(content, stored)
+                    data = packs.read(content, stored)
                 except CorruptContent:
                     is_complete = False
                     yield content, missing_content_location(stored)
+                    continue
+                yield content, data
+                unchecked_bytes += len(data)
+                if unchecked_bytes >= _CONTENT_BYTES_PER_CHECK:
+                    unchecked_bytes = 0
+                    pace.check()
 
         db.executemany("INSERT INTO content VALUES (?, ?)", inlined_rows())
         db.execute("DROP TABLE placed")

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
@@ -17,8 +18,9 @@ from typing import Final, Self
 import msgspec
 
 from raftfs import limits
-from raftfs.common.disk import fsync
+from raftfs.common.disk import fsync, portability
 from raftfs.common.disk.space import Volume
+from raftfs.common.disk.write_pacing import WriteQueue
 from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import CorruptData
 from raftfs.server.service.repair.state_snapshot_installation import (
@@ -53,6 +55,7 @@ class StateSnapshotDownload:
         self._directory = directory
         self._path = directory / "incoming.db"
         self._checksums = PageChecksums(self._path)
+        self._queue = WriteQueue(time.monotonic)
 
     @classmethod
     def load(cls, directory: Path) -> Self | None:
@@ -105,7 +108,13 @@ class StateSnapshotDownload:
         if not is_complete or (self.info.piece_digests and hash_piece(piece) != self.info.digest_of_piece(offset)):
             raise CorruptData(f"the piece at offset {offset} of the state snapshot does not match its digest")
         with self._path.open("r+b") as file:
-            fsync.write_all(file.fileno(), piece, offset)
+
+            def write_range(start: int, stop: int) -> None:
+                fsync.write_all(file.fileno(), memoryview(piece)[start:stop], offset + start)
+                with fsync.guard_write(self._path):  # the final fsync would not report the failure again
+                    portability.write_back(file.fileno())
+
+            self._queue.write(len(piece), write_range)
         self._checksums.store(offset // PAGE_BYTES + 1, piece)
         self.received_bytes += len(piece)
 

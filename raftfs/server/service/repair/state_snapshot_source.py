@@ -135,7 +135,7 @@ class StateSnapshotSource:
         try:
             with self._space.admit_write(copy_size_upper_bound(self._database_path), may_use_headroom=True):
                 self._directory.mkdir(mode=0o700)
-                is_complete = copy_database(self._database_path, path)
+                is_complete = copy_database(self._database_path, path, self._clock.monotonic)
             applied = verify_database_copy(path)
             if not self._are_reads_verified:
                 self._verify_own_database()  # a corrupt page must not reach another member

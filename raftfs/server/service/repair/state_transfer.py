@@ -41,7 +41,8 @@ class StateSnapshotFetcher:
     def __init__(self, context: ServiceContext, retention: LogRetention) -> None:
         self._directory, self._space = context.config.data_dir / "snapshot", context.space
         self._consensus, self._transport = context.consensus, context.transport
-        self._workers, self._background = context.workers, context.background
+        self._writers = context.writers
+        self._background = context.background
         self._me = context.config.id
         self._clock = context.clock
         self._retention = retention
@@ -256,7 +257,7 @@ class StateSnapshotFetcher:
 
     async def _run_to_completion(self, step: Callable[[], T]) -> T:
         """Run ``step`` in a thread. Wait for it even if cancelled, or it could change the next download's files."""
-        running = self._background.spawn(self._workers.run(step), "snapshot files")
+        running = self._background.spawn(self._writers.run(step), "snapshot files")
         try:
             return await asyncio.shield(running)
         finally:

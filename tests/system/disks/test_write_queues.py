@@ -1,0 +1,132 @@
+"""Bulk writers keep the disk's queue short. These tests count bytes: a busy machine only makes the windows smaller."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import limits
+from raftfs.common.disk.spill import write_blocks
+from raftfs.common.net.buffers import new_buffer
+from raftfs.fault_injection.slow_disk import FAST, TEN_MB_PER_S, SlowDisk
+from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDownload
+from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo
+from raftfs.server.state import copy_database
+from raftfs.testing import LocalCluster
+from tests.support.clusters import NO_ELECTIONS, run_cluster, wait_until
+from tests.support.host_resources import MIB
+from tests.support.slow_disks import run_cluster_on_slow_disks, slow_disk
+from tests.support.three_services import fake_cluster
+
+TOTAL_BYTES = 12 * MIB
+QUEUED_BYTES_MAX = limits.CHUNK_BYTES + MIB  # the first window, and metadata
+
+
+@pytest.fixture(scope="module", params=["ext4", pytest.param("btrfs", marks=pytest.mark.deep)])
+def disk(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SlowDisk]:
+    with slow_disk(tmp_path_factory.mktemp("disk"), file_system=request.param) as disk:
+        yield disk
+
+
+def run_paced(disk: SlowDisk, *writers: Callable[[], Any]) -> list[Any]:
+    """Run writers of TOTAL_BYTES. Assert that their data piles up neither in the disk nor in the page cache."""
+    disk.set_model(FAST)
+    disk.evict_cache()
+    disk.set_model(TEN_MB_PER_S)
+    before = disk.counters()
+    with ThreadPoolExecutor(len(writers)) as threads:
+        running = [threads.submit(writer) for writer in writers]
+        while wait(running, 0.05).not_done:
+            assert sum(request.length for request in disk.waiting()) <= QUEUED_BYTES_MAX
+    results = [writer.result() for writer in running]
+    assert (disk.counters() - before).written_bytes >= TOTAL_BYTES - QUEUED_BYTES_MAX
+    disk.set_model(FAST)
+    return results
+
+
+def random_chunks(count: int, length: int) -> dict[bytes, memoryview]:
+    buffers = [new_buffer(length) for _ in range(count)]
+    for buffer in buffers:
+        buffer[:] = os.urandom(length)
+    return {hash_chunk(buffer): buffer for buffer in buffers}
+
+
+@pytest.mark.parametrize("length", [limits.CHUNK_BYTES, limits.CHUNK_BYTES - 1, 100_001])
+def test_chunks_are_paced(disk: SlowDisk, length: int) -> None:
+    store = ChunkStore(disk.path / f"chunks-{length}")
+    batches = [random_chunks(limits.CHUNK_BYTES // length, length) for _ in range(3)]
+    for staged in run_paced(disk, *(partial(store.write, batch) for batch in batches)):
+        store.sync(staged)
+    assert {store.verify(digest) for batch in batches for digest in batch} == {length}
+
+
+def test_spilled_data_is_paced(disk: SlowDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(disk.path))
+    data = os.urandom(TOTAL_BYTES)
+    ((blocks, _),) = run_paced(disk, partial(write_blocks, [data]))
+    assert b"".join(block.read() for block in blocks) == data
+
+
+async def test_state_snapshot_is_paced_on_both_sides(disk: SlowDisk, tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 1) as cluster:
+        for number in range(TOTAL_BYTES // 60_000):
+            await cluster.put(f"/{number}", os.urandom(60_000))
+        copy = disk.path / "copy.db"
+        run_paced(
+            disk, partial(copy_database, cluster.leader.context.config.data_dir / "state.db", copy, time.monotonic)
+        )
+    data = copy.read_bytes()
+    download = StateSnapshotDownload(disk.path / "snapshot", "n1", StateSnapshotInfo(1, 1, 1, len(data), b""))
+    download.create_files(preallocate=False)
+
+    def receive() -> None:
+        for start in range(0, len(data), limits.SNAPSHOT_PIECE_BYTES):
+            download.append(data[start : start + limits.SNAPSHOT_PIECE_BYTES])
+
+    run_paced(disk, receive)
+    assert (disk.path / "snapshot" / "incoming.db").read_bytes() == data
+
+
+def test_hung_chunk_disk_blocks_neither_the_event_loop_nor_cached_reads(tmp_path: Path) -> None:
+    chunks = LocalCluster(nodes=1, dir=tmp_path).data_dir("n1") / "chunks"
+    cached = os.urandom(100_000)
+    with (
+        slow_disk(chunks) as disk,
+        run_cluster(tmp_path, 1) as cluster,
+        cluster.client() as fs,
+        ThreadPoolExecutor(20) as threads,
+    ):
+        fs.write("/cached", cached)
+        fs.write("/cold", bytes(MIB))
+        disk.evict_cache()
+        assert fs.read("/cached") == cached
+        with disk.hold():
+            stuck = [threads.submit(fs.read, "/cold")]
+            # More chunks than there are threads for reads.
+            stuck += [threads.submit(fs.write, f"/{number}", os.urandom(5 * limits.CHUNK_BYTES)) for number in range(2)]
+            wait_until("requests wait for the disk", lambda: len(disk.waiting()) >= limits.LARGE_WRITES_AT_ONCE_MAX - 2)
+            fs.write("/small", b"in the log")
+            assert fs.read("/cached") == cached
+            assert not any(request.done() for request in stuck)
+        for request in stuck:
+            request.result()
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(600)
+def test_saturating_uploads_cost_no_election_lease_or_upload(tmp_path: Path) -> None:
+    with run_cluster_on_slow_disks(tmp_path, **NO_ELECTIONS) as (cluster, disks), cluster.client() as fs:
+        term = fs.admin.cluster.status().term
+        for disk in disks.values():
+            disk.set_model(TEN_MB_PER_S)
+        with fs.lease("job"), ThreadPoolExecutor(10) as threads:
+            list(threads.map(lambda number: fs.write(f"/{number}", os.urandom(16 * MIB)), range(15)))
+        assert fs.admin.cluster.status().term == term
