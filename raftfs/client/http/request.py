@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -38,6 +39,7 @@ class Request:
     - ``upload``: the store retains the bytes that arrive, so that a retry sends only the rest.
     - ``pending``: the first attempt, if it has already been sent.
     - ``on_retry``: called with the reason before each retry.
+    - ``overload_deadline_s``: the event loop time from which Overloaded is no longer retried.
     - ``payload``: the model that ``body`` encodes, if any.
     - ``write``: the same path, content type and metadata in structured form, for a multiplexed connection.
     """
@@ -58,6 +60,7 @@ class Request:
     is_held: bool = False
     write: FramedWrite | None = None
     is_probe: bool = False
+    overload_deadline_s: float = math.inf
     route: Route = field(init=False, repr=False, compare=False)
     delivery: Delivery = field(init=False, repr=False, compare=False)
 

@@ -78,6 +78,7 @@ from raftfs.errors import (
     NotFound,
     NotTrusted,
     Outcome,
+    Overloaded,
     RaftfsError,
     Unauthorized,
     Unavailable,
@@ -225,6 +226,8 @@ class Transport:
             finally:
                 if member_url is not None:
                     self._router.record_latency(request, member_url, time.monotonic() - sent_s)
+            if isinstance(last.error, Overloaded) and loop.time() >= request.overload_deadline_s:
+                retries.give_up(last)
             # The endpoints may succeed where the directly addressed member failed.
             fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:

@@ -19,7 +19,7 @@ class MemoryBudget:
         self._semaphore = WeightedSemaphore(bytes_max, gauge)
         self._stall_s = stall_s
         self._granted_s = 0.0  # event loop time of the last reservation
-        self._spilled_turn = WeightedSemaphore(1)
+        self._yielding_turn = WeightedSemaphore(1)
 
     @property
     def free_bytes(self) -> int:
@@ -32,10 +32,10 @@ class MemoryBudget:
         self._granted_s = asyncio.get_running_loop().time()
         return True
 
-    async def try_acquire_for_spilled(self, size: int) -> bool:
-        """Like ``try_acquire``, for a body that is complete on disk. Hundreds of those may end at once, so they join
-        the queue one by one, and a fast client waits behind at most one."""
-        async with self._spilled_turn.hold(1):
+    async def try_acquire_yielding(self, size: int) -> bool:
+        """Like ``try_acquire``, for requests of which hundreds may come at once. They join the queue one by one, so
+        that any other request waits behind at most one of them."""
+        async with self._yielding_turn.hold(1):
             return await self.try_acquire(size)
 
     def release(self, size: int) -> None:
@@ -65,9 +65,9 @@ class Reservation:
     def __exit__(self, *_: object) -> None:
         self.release()
 
-    async def try_acquire(self, size: int, *, is_spilled: bool = False) -> bool:
+    async def try_acquire(self, size: int, *, is_yielding: bool = False) -> bool:
         """Return True if the reservation is held afterwards. One that is already held keeps its size."""
-        try_acquire = self._budget.try_acquire_for_spilled if is_spilled else self._budget.try_acquire
+        try_acquire = self._budget.try_acquire_yielding if is_yielding else self._budget.try_acquire
         if not self._size and await try_acquire(size):
             self._size = size
         return self._size > 0

@@ -34,6 +34,11 @@ class WeightedSemaphore:
         limit = self._limit if self._budget is None else self._budget.limit
         return max(0, limit - self.used)
 
+    def set_limit(self, limit: int) -> None:
+        """Change the limit of a semaphore without a gauge. No single request may exceed the old or the new limit."""
+        self._limit = limit
+        self._wake_waiters()
+
     @asynccontextmanager
     async def hold(self, amount: int) -> AsyncIterator[None]:
         await self.acquire(amount)

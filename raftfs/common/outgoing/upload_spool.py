@@ -49,7 +49,8 @@ class UploadSpool(Spool):
     async def _try_reserve(self, size: int) -> bool:
         if self._overcommits and size > self._budget.free_bytes:
             return True  # SPOOL_MEMORY_BYTES_MAX still applies
-        return await self._memory.try_acquire(size)
+        # Uploads that are under way go first. With equal turns, all would be slow enough to time out.
+        return await self._memory.try_acquire(size, is_yielding=not self._durable_offset)
 
     def mark_durable(self, offset: int) -> None:
         self._durable_offset = offset

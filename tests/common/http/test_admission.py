@@ -25,6 +25,7 @@ from raftfs.common.http.admission.controller import AdmissionController
 from raftfs.common.http.admission.policy import ApiAdmissionPolicy, RequestClass
 from raftfs.common.net.tls import server_context
 from raftfs.common.protocol.routes import ROUTES
+from raftfs.errors import Overloaded
 from raftfs.interfaces.s3.admission import S3AdmissionPolicy
 from raftfs.server.frontend.upstream import RequestHead, Upstream
 from tests.common.http.admission_site import SIZES, RecordingApp, Site, until
@@ -149,6 +150,24 @@ def test_connection_after_a_rejected_upload(new_loop: Callable, then: str) -> No
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(main())
+
+
+async def test_further_part_of_an_upload_does_not_wait_behind_new_uploads(site: Site) -> None:
+    site.fill(RequestClass.LARGE_WRITE)
+    for offset, status in ((0, 503), (8388608, 200)):
+        part = request("PUT", f"/v1/uploads?upload=a&offset={offset}", bytes(2_000_000), Raftfs_Timeout="0.2")
+        assert (await send_raw(site.url, part)).status == status
+
+
+@pytest.mark.deep
+async def test_gateway_passes_on_the_lasting_rejection_of_a_new_upload(site: Site) -> None:
+    async def pieces() -> AsyncIterator[bytes]:
+        yield bytes(2_000_000)
+
+    site.fill(RequestClass.LARGE_WRITE)
+    async with GatewayClient(site.url, direct=False) as store, asyncio.timeout(3 * limits.RELAYED_START_S_MAX):
+        with pytest.raises(Overloaded):
+            await store.stage_upload("a" * 32, "/a", pieces(), 2_000_000)
 
 
 async def test_forwarding_server_is_rejected_before_it_sends_its_body(site: Site) -> None:

@@ -31,7 +31,7 @@ async def test_fast_client_waits_behind_only_one_spilled_body() -> None:
 
     async def store(name: str) -> None:
         with Reservation(budget) as memory:
-            assert await memory.try_acquire(10, is_spilled=name == "slow")
+            assert await memory.try_acquire(10, is_yielding=name == "slow")
             served.append(name)
             await asyncio.sleep(0)
 

@@ -18,8 +18,14 @@ from raftfs.common.net.memory_budget import MemoryBudget
 from raftfs.common.net.spool import Spool, next_piece
 from raftfs.common.outgoing.upload_spool import UploadSpool
 from raftfs.common.workers import Gauge
-from raftfs.errors import InvalidRequest
-from raftfs.limits import BUFFERED_BODY_BYTES_MAX, RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.errors import InvalidRequest, Overloaded
+from raftfs.limits import (
+    BUFFERED_BODY_BYTES_MAX,
+    OVERLOADED_RETRY_S,
+    RELAYED_PARTS_BYTES_MAX,
+    RELAYED_START_S_MAX,
+    SLOW_CLIENT_BLOCK_BYTES,
+)
 
 _part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, gauge=Gauge.RELAYED_PART_BYTES)
 
@@ -38,11 +44,22 @@ class RelayedBody(SeekableBody):
     def __repr__(self) -> str:
         return f"<RelayedBody, at byte {self._spool.end} of {self._total_bytes}>"
 
+    async def start_first_part(self) -> None:
+        """Wait for memory for the first part. Raises Overloaded."""
+        await self._spool.receive_sample(self._read_piece, self._total_bytes)
+        try:
+            async with asyncio.timeout(RELAYED_START_S_MAX):
+                await self.start_next_part()
+        except TimeoutError:
+            raise Overloaded(
+                "uploads arrive faster than the cluster stores them; try again later, or send fewer at once",
+                outcome="not_applied",
+                retry_after_s=OVERLOADED_RETRY_S,
+            ) from None
+
     async def start_next_part(self) -> None:
         """Discard the current part, which must be durable, and wait for memory for the next one."""
         self._spool.mark_durable(self.size)
-        if not self.size:
-            await self._spool.receive_sample(self._read_piece, self._total_bytes)
         self.size += await self._spool.start_part(self._total_bytes - self.size)
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
@@ -84,6 +101,11 @@ async def relay_upload(
     if not size:
         return await _relay_stream(transport, request, pieces, size)
     with closing(RelayedBody(pieces, size)) as body:
+        # The client sees no progress while its upload waits, so it must get a rejection before its own timeout.
+        deadline_s = asyncio.get_running_loop().time() + RELAYED_START_S_MAX
+        await body.start_first_part()
+        first = replace(request, body=body, upload=ResumableUpload.unstarted(name), overload_deadline_s=deadline_s)
+        await send_staging_request(transport, first)
         while body.size < size:
             upload = ResumableUpload.unstarted(name)
             upload.offset = body.size

@@ -63,7 +63,8 @@ class AdmissionController:
     @property
     def are_uploads_queued(self) -> bool:
         """True while senders should keep waiting although their uploads make no progress."""
-        return any(self._queues[each].is_advancing for each in (RequestClass.MEDIUM_WRITE, RequestClass.LARGE_WRITE))
+        uploads = (RequestClass.MEDIUM_WRITE, RequestClass.LARGE_WRITE, RequestClass.CONTINUED_WRITE)
+        return any(self._queues[each].is_advancing for each in uploads)
 
     def close(self) -> None:
         """Reject the waiting requests, so that their clients try another server."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
@@ -35,6 +36,7 @@ class RequestClass(Enum):
     SMALL_WRITE = ClassTraits("small writes", 64, 512, is_cheap=True)
     MEDIUM_WRITE = ClassTraits("medium uploads", 16, 64, latency_s=_MEDIUM_WRITE_LATENCY_S, keeps_place=True)
     LARGE_WRITE = ClassTraits("large uploads", 2, 64)
+    CONTINUED_WRITE = ClassTraits("further parts of large uploads", 16, 64)
     READ = ClassTraits("reads", 16, 512, is_cheap=True)
     DOWNLOAD = ClassTraits("large downloads", 8, 64)
     LISTING = ClassTraits("listings", 8, 256)
@@ -66,6 +68,7 @@ def class_of_upload(size: int | None) -> RequestClass:
 
 
 _FILES_PREFIX: Final = "/v1/files/"
+_NONZERO_OFFSET: Final = re.compile(r"[?&]offset=[1-9]")
 _READINESS_TARGET: Final = "/v1/dirs/"  # gateways of every release check their readiness with a HEAD of the root
 _UNQUEUED_ROUTES: Final = frozenset(
     {
@@ -100,7 +103,10 @@ class ApiAdmissionPolicy:
         if method in ("GET", "HEAD"):
             return _READ_CLASSES.get(route, RequestClass.OTHER)
         if route in ("files", "dirs", "transactions") or size is None or size > PLAIN_BODY_BYTES_MAX:
-            return class_of_upload(size)
+            request_class = class_of_upload(size)
+            if request_class is RequestClass.LARGE_WRITE and _NONZERO_OFFSET.search(target):
+                return RequestClass.CONTINUED_WRITE  # behind new uploads, it would wait again for each part
+            return request_class
         return RequestClass.OTHER
 
     def _route_of(self, target: str) -> str:

@@ -96,7 +96,7 @@ async def _try_receive_whole(spool: Spool, pieces: AsyncIterator[bytes], size: i
         if spool.is_stuck:
             return False
     spool.on_spilled = None
-    return await memory.try_acquire(size, is_spilled=spool.is_spilling)
+    return await memory.try_acquire(size, is_yielding=spool.is_spilling)
 
 
 async def read_object(content: VerifiedBody, content_type: str, metadata: Mapping[str, str]) -> BufferedObject:

@@ -97,9 +97,9 @@ async def test_backlog_of_spilled_chunks_delays_no_fast_upload_and_is_reported_a
     await slow[0]
     assert sender.links.is_awaiting_active_transfer
     for following in (fast, *slow[1:]):
-        memory.release(size)
+        memory.release_chunk(size, ack_all=False)
         await following
-    memory.release(size)
+    memory.release_chunk(size, ack_all=False)
 
 
 @pytest.mark.parametrize("reason", ["slow", "crowded", pytest.param("no disk", marks=pytest.mark.deep)])

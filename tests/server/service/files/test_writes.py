@@ -311,10 +311,10 @@ async def test_bytes_of_an_upload_in_flight_are_bounded(three: FakeCluster) -> N
             yield b"x" * (limits.CHUNK_BYTES // 16)
 
     upload = asyncio.create_task(three.put("/f", body(), size=None))
-    await until(lambda: three.leader.chunk_sender.memory.used == limits.UPLOAD_BYTES_IN_FLIGHT_MAX)
+    await until(lambda: three.leader.chunk_sender.memory.used == limits.UPLOADS_INITIAL_BYTES)
     for _ in range(100):
         await asyncio.sleep(0)
-    assert taken <= limits.UPLOAD_BYTES_IN_FLIGHT_MAX + limits.CHUNK_BYTES
+    assert taken <= limits.UPLOADS_INITIAL_BYTES + limits.CHUNK_BYTES
     unblock_puts(three, "n2", "n3")
     await upload
     assert taken == 20 * limits.CHUNK_BYTES

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -19,6 +19,7 @@ from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import Buffer, ServiceContext
 from raftfs.server.service.files.uploading.body import UploadBody
 from raftfs.server.service.files.uploading.upload_memory import ChunkReservation, UploadMemory, receive_chunk
+from raftfs.server.service.files.uploading.upload_window import needs_window
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, Result, UploadChunk, UploadState
@@ -57,7 +58,7 @@ class ChunkSender:
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
 
     def new_reservation(self, size: int, write: WriteOptions, *, is_first: bool) -> ChunkReservation:
-        """Return the memory for a chunk, not acquired yet. Only the first chunk of a request waits with a timeout."""
+        """Return the memory for a chunk, not acquired yet. Only the first chunk of an upload waits with a timeout."""
         timeout_s = self._proposer.timeout_s(write.timeout_s) if is_first else None
         return ChunkReservation(self.memory, size, ack_all=write.ack == "all", timeout_s=timeout_s)
 
@@ -90,13 +91,15 @@ class ChunkSender:
     async def send(self, chunks: ChunksByDigest, write: WriteOptions, *, grouped: bool = False) -> PushResult:
         """Store chunks durably on as many members as the write requires. Raises Unavailable or StorageFull."""
         ack_all = write.ack == "all"
-        return await self._replicas.pusher.put(
-            chunks,
-            goal="holders" if ack_all else "enough",
-            retry=lambda: not ack_all and self._consensus.is_leader,
-            timeout_s=self._proposer.timeout_s(write.timeout_s),
-            grouped=grouped,
-        )
+        size = max(map(len, chunks.values()), default=0)
+        with self.memory.window.measure_push(size) if needs_window(size, ack_all=ack_all) else nullcontext():
+            return await self._replicas.pusher.put(
+                chunks,
+                goal="holders" if ack_all else "enough",
+                retry=lambda: not ack_all and self._consensus.is_leader,
+                timeout_s=self._proposer.timeout_s(write.timeout_s),
+                grouped=grouped,
+            )
 
     async def resend_if_old(self, copies: PushResult, resend: Resend) -> PushResult:
         """Return replicas that are recent enough to be proposed, sending the chunks again if necessary.
@@ -293,7 +296,7 @@ class ChunkWriter:
     async def _read_chunk(self, offset: int, size: int) -> tuple[_PendingChunk | None, errors.IncompleteBody | None]:
         """Return the next chunk (None at the end), and the error if the body was interrupted within it."""
         reserved = size + sum(ref.length for _, ref in self._tail)
-        memory = self._sender.new_reservation(reserved, self._write, is_first=offset == self._body.start)
+        memory = self._sender.new_reservation(reserved, self._write, is_first=offset == 0)
         await self._in_flight_bytes.acquire(reserved)
 
         def release() -> None:

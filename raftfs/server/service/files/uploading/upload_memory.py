@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
-from contextlib import closing
-from typing import NamedTuple
+from contextlib import closing, nullcontext
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from raftfs import errors, limits
@@ -17,6 +17,10 @@ from raftfs.common.net.stall_timeout import stall_timeout
 from raftfs.server.service.caller import current_caller
 from raftfs.server.service.chunk_replication.link_monitor import LinkMonitor
 from raftfs.server.service.files.uploading.body import UploadBody
+from raftfs.server.service.files.uploading.upload_window import UploadWindow, needs_window
+
+_QUEUED_NEW_UPLOADS_MAX: Final = 2
+"""Of one caller. If all new uploads took turns with those under way, all would be slow enough to time out."""
 
 
 class UploadMemory(WeightedSemaphore):
@@ -25,22 +29,25 @@ class UploadMemory(WeightedSemaphore):
     def __init__(self, links: LinkMonitor) -> None:
         super().__init__(limits.UPLOADS_BYTES_MAX)
         self._links = links
-        # By the caller's name and whether the chunk is spilled, so that a backlog of those delays no fast upload.
-        self._turns = WeakValueDictionary[tuple[str, bool], asyncio.Lock]()
+        self.window = UploadWindow()
+        self._queued_for_window = 0
+        # By the caller's name, and whether the chunk is spilled or needs the window: their backlog delays no others.
+        self._turns = WeakValueDictionary[tuple[str, bool, bool], asyncio.Lock]()
+        self._entrances = WeakValueDictionary[str, asyncio.Semaphore]()  # by the caller's name
         self._advanced_s = -math.inf  # when a queued chunk last got its memory, in event loop time
 
     async def acquire_for_caller(self, size: int, *, ack_all: bool, timeout_s: float | None) -> None:
         """Wait for memory, and until the links to the members can take the chunk. Raises Overloaded."""
         if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
             await self._links.wait_for_bandwidth(ack_all=ack_all)
-        if self.try_acquire(size):
+        if self._try_acquire_chunk(size, ack_all=ack_all):
             return
         if timeout_s is None:
-            return await self._acquire_in_turn(size)
+            return await self._acquire_in_turn(size, ack_all=ack_all)
         try:
             with self._links.track_transfer_wait(self._links.members_with_slow_link) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
-                    await self._acquire_in_turn(size)
+                    await self._acquire_in_turn(size, ack_all=ack_all, is_new=True)
         except TimeoutError:
             raise errors.Overloaded(
                 f"uploads arrive faster than the cluster stores them, and this one got no turn within {timeout_s:g} s",
@@ -49,18 +56,51 @@ class UploadMemory(WeightedSemaphore):
             ) from None
 
     async def acquire_for_spilled_chunk(self, size: int, *, ack_all: bool) -> None:
-        """Like ``acquire_for_caller``, but never fails. Hundreds of these chunks may be complete at once. While their
-        queue advances, liveness probes tell the senders to wait, because a retry would lose its place."""
+        """Like ``acquire_for_caller``, but never fails. Hundreds of these chunks may be complete at once."""
         if size > limits.BUFFERED_BODY_BYTES_MAX:
             await self._links.wait_for_bandwidth(ack_all=ack_all)
-        with self._links.track_wait(lambda: self._advanced_s):
-            await self._acquire_in_turn(size, is_spilled=True)
+        await self._acquire_in_turn(size, ack_all=ack_all, is_spilled=True)
 
-    async def _acquire_in_turn(self, size: int, *, is_spilled: bool = False) -> None:
+    def release_chunk(self, size: int, *, ack_all: bool) -> None:
+        self.release(size)
+        if needs_window(size, ack_all=ack_all):
+            self.window.release(size)
+
+    def _try_acquire_chunk(self, size: int, *, ack_all: bool) -> bool:
+        if not needs_window(size, ack_all=ack_all):
+            return self.try_acquire(size)
+        if self._queued_for_window or not self.window.try_acquire(size):
+            return False
+        if self.try_acquire(size):
+            return True
+        self.window.release(size)
+        return False
+
+    async def _acquire_in_turn(
+        self, size: int, *, ack_all: bool, is_spilled: bool = False, is_new: bool = False
+    ) -> None:
+        now = asyncio.get_running_loop().time
+        is_windowed = needs_window(size, ack_all=ack_all)
         name = current_caller().name
-        async with self._turns.setdefault((name, is_spilled), asyncio.Lock()):
+        entrance = self._entrances.setdefault(name, asyncio.Semaphore(_QUEUED_NEW_UPLOADS_MAX))
+        turn = self._turns.setdefault((name, is_spilled, is_windowed), asyncio.Lock())
+        self._queued_for_window += is_windowed
+        try:
+            # While the queue advances, liveness probes tell the senders to wait, because a retry would lose its place.
+            with self._links.track_wait(lambda: min(self._advanced_s + limits.UPLOAD_QUEUE_STALL_S, now())):
+                async with entrance if is_new and is_windowed else nullcontext(), turn:
+                    await (self._acquire_with_window(size) if is_windowed else self.acquire(size))
+        finally:
+            self._queued_for_window -= is_windowed
+        self._advanced_s = now()
+
+    async def _acquire_with_window(self, size: int) -> None:
+        await self.window.acquire(size)
+        try:
             await self.acquire(size)
-            self._advanced_s = asyncio.get_running_loop().time()
+        except BaseException:
+            self.window.release(size)
+            raise
 
 
 class ChunkReservation:
@@ -86,7 +126,7 @@ class ChunkReservation:
     def release(self) -> None:
         if self._is_held:
             self._is_held = False
-            self._memory.release(self._size)
+            self._memory.release_chunk(self._size, ack_all=self._ack_all)
 
 
 class ReceivedChunk(NamedTuple):
