@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from raftfs import limits
 from raftfs.common.disk import fsync
+from raftfs.common.latency_window import LatencyWindow
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state.storage.pack_writer import PackWriter
 from raftfs.server.state.storage.packs import StateConnection
@@ -23,10 +25,23 @@ class WriteAheadLog:
         self._db = db
         self._packs = packs
         self._bytes_max = limits.STATE_WAL_BYTES
+        self._window = LatencyWindow(
+            limits.STATE_CHECKPOINT_S,
+            least=limits.STATE_WAL_CALM_BYTES,
+            initial=limits.STATE_WAL_BYTES,
+            most=limits.STATE_WAL_BYTES,
+        )
+        self._clock: Callable[[], float] = lambda: 0.0
+        self._emptying_s = 0.0  # readers can make it take several attempts, of which the first does most of the work
         self.checkpoint_lock = threading.Lock()  # also held while the database file is verified or wiped
         self.last_entry_bytes = 0
         self.needs_emptying = False  # whether ``empty_if_too_large`` should be called
         self.is_shrink_pending = False  # the database file will shrink when the WAL is emptied
+
+    def adapt_to_disk(self, clock: Callable[[], float]) -> None:
+        """Size the WAL by the duration of its checkpoints, because the Raft log's fsync waits behind their writes."""
+        self._clock = clock
+        self._window.size = limits.STATE_WAL_CALM_BYTES
 
     def limit_size(self, bytes_max: int) -> None:
         """Set the size that the free disk space allows."""
@@ -43,8 +58,11 @@ class WriteAheadLog:
         """Return True if the WAL should be emptied, which delays the next entry in proportion to the WAL's size. The
         threshold is low for small entries (latency), and high while many writers fill the entries (throughput)."""
         is_calm = self.last_entry_bytes <= limits.STATE_ENTRY_CALM_BYTES
-        bytes_max = limits.STATE_WAL_CALM_BYTES if is_calm else limits.STATE_WAL_BYTES
-        return self._db.verifier.wal.file_bytes() + self._packs.unsynced_bytes >= min(bytes_max, self._bytes_max)
+        bytes_max = limits.STATE_WAL_CALM_BYTES if is_calm else self._window.size
+        return self._unsynced_bytes() >= min(bytes_max, self._bytes_max)
+
+    def _unsynced_bytes(self) -> int:
+        return self._db.verifier.wal.file_bytes() + self._packs.unsynced_bytes
 
     def checksum_new_frames(self) -> None:
         """Call this right after each commit, while its frames are still in the kernel's cache."""
@@ -72,7 +90,13 @@ class WriteAheadLog:
         """Empty the WAL if it is too large. Call this when an entry has set ``needs_emptying``, after dispatching
         the entry's results. Raises CorruptData."""
         if self.is_too_large():
+            size = self._unsynced_bytes()
+            started_s = self._clock()
             self.try_empty()
+            self._emptying_s += self._clock() - started_s
+            if not self.is_too_large():
+                self._window.record(size, self._emptying_s)
+                self._emptying_s = 0.0
         self.needs_emptying = False
 
     def try_empty(self) -> bool:
