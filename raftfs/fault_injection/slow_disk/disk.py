@@ -98,6 +98,11 @@ class SlowDisk:
         stay cached. The disk may be in use, but must not be held."""
         subprocess.run([sys.executable, "-IS", eviction.__file__, self.path, self.device], check=True)
 
+    def evict_clean_content(self) -> None:
+        """Drop the cached file content that is already written back, as a shortage of memory does. Unlike
+        ``evict_cache``, this leaves directories cached, and does not stall writers with a checkpoint of the journal."""
+        subprocess.run([sys.executable, "-IS", eviction.__file__, self.path], check=True)
+
     def close(self) -> None:
         """Remove the disk, its data and its mount point. Stop the processes that use it first."""
         if self._process.returncode is not None:

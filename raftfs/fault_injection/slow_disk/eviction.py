@@ -1,4 +1,5 @@
-"""Empties the kernel's caches of one mounted file system: ``python eviction.py MOUNTPOINT DEVICE``.
+"""Empties the kernel's caches of one mounted file system: ``python eviction.py MOUNTPOINT [DEVICE]``. Without the
+device, it only drops the clean pages of files.
 
 This is a separate process, because closing a file releases the locks that SQLite holds on it in the same process.
 """
@@ -12,12 +13,18 @@ from contextlib import suppress
 _EXT4_IOC_CHECKPOINT = 0x4004662B
 
 
-def main(mountpoint: str, device: str) -> None:
+def main(mountpoint: str, device: str | None = None) -> None:
     files = [os.path.join(directory, name) for directory, _, names in os.walk(mountpoint) for name in names]
-    subprocess.run(["sync", "--file-system", mountpoint], check=True)
+    if device is not None:
+        subprocess.run(["sync", "--file-system", mountpoint], check=True)
     for file in filter(os.path.isfile, files):
         with suppress(FileNotFoundError):
             _evict_content(file)
+    if device is not None:
+        _evict_directories(mountpoint, device)
+
+
+def _evict_directories(mountpoint: str, device: str) -> None:
     with suppress(OSError):  # only ext4 has it; its journal pins the blocks of recently changed directories
         fcntl.ioctl(os.open(mountpoint, os.O_RDONLY), _EXT4_IOC_CHECKPOINT, bytes(4))
     subprocess.run(["mount", "-o", "remount", mountpoint], check=True)  # drops the cached names
