@@ -16,7 +16,7 @@ from pathlib import Path
 from bench import machine, namespace, results, sets, tables
 from bench.run import Run
 
-_REQUEST_SETS = ("s3", "library", "etcd")
+_REQUEST_SETS = ("s3", "library", "etcd", "disks")
 _CLIENT_SETS = ("s3_clients", "s3_clients_tls")
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
     (
@@ -46,7 +46,7 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
         int,
         64,
         "size of a large object in MiB",
-        (*_CLIENT_SETS, "s3", "library", "programs", "mount", "network", "slow_clients"),
+        (*_CLIENT_SETS, "s3", "library", "programs", "mount", "network", "slow_clients", "disks"),
     ),
     ("--tree-files", int, 500, "files in the tree that programs copy", (*_CLIENT_SETS, "programs", "mount")),
     ("--requests", int, 100, "requests that boto3 sends in one measurement", _CLIENT_SETS),
@@ -110,8 +110,9 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--dir", type=Path, help="a directory on the disk to measure (default: the temporary one)")
     parser.add_argument("--save", type=Path, metavar="DIR", help="save each set's results as DIR/SET.json")
     options = parser.parse_args()
-    if "network" in options.sets and not namespace.started_by_root():
-        parser.error("the set network needs root")
+    for name in ("network", "disks"):
+        if name in options.sets and not namespace.started_by_root():
+            parser.error(f"the set {name} needs root")
     options.sets = list(dict.fromkeys(options.sets or sets.DEFAULT))
     if unknown := [name for name in options.sets if name not in sets.TIME_SHARES]:
         parser.error(f"unknown set {unknown[0]}; choose from {known}")

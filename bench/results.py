@@ -49,10 +49,12 @@ class Row(msgspec.Struct, omit_defaults=True):
     def speedups(self, peers: list[str]) -> tuple[float, float, float] | None:
         """Return how many times faster raftfs is than the best peer: by the medians, and in its worst and best round.
 
-        Return None if either side was not measured.
+        Return None if either side was not measured or has a zero, and for counts, which have no unit.
         """
         peers = [peer for peer in peers if peer in self.samples]
         if not peers or RAFTFS not in self.samples:
+            return None
+        if not self.unit or not all(one.value for name in (RAFTFS, *peers) for one in self.samples[name]):
             return None
         exponent = 1 if self.unit.endswith("/s") else -1  # for a duration, lower is better
         medians = {name: statistics.median(one.value for one in self.samples[name]) for name in (RAFTFS, *peers)}
@@ -73,6 +75,7 @@ class Result(msgspec.Struct):
     versions: dict[str, str] = {}
     retries: dict[str, int] = {}
     rows: dict[str, Row] = {}
+    note: str = ""
 
     @property
     def columns(self) -> list[str]:

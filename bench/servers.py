@@ -128,7 +128,7 @@ def minio_cluster(
 
 @contextmanager
 def single_minio(directory: Path) -> Iterator[Endpoint]:
-    """One server with one drive, as the source of a migration."""
+    """One server with one drive."""
     address = f"{_HOST}:{_MINIO_PORT}"
     command = ["minio", "server", "--quiet", "--address", address, directory / "drive"]
     with processes.running([command], directory, _MINIO_ENVIRONMENT) as pids:

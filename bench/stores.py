@@ -21,6 +21,10 @@ _RETRY_DELAYS_S: Final = (0.05, 0.2, 1.0)
 _LISTED_KEY: Final = re.compile(rb"<Key>([^<]*)</Key>")
 
 
+class StatusError(VerificationError):
+    """A response has an unexpected HTTP status."""
+
+
 class Store:
     """A client of one system. ``pids`` are the system's servers. A store implements what its workloads need."""
 
@@ -75,7 +79,7 @@ class _HttpStore(Store):
             await asyncio.sleep(delay_s)
             response = await self._http.request(method, target, headers, body)
         if response.status not in expect:
-            raise VerificationError(f"{method} {self._url}{target}: {response.status} {bytes(response.body[:500])!r}")
+            raise StatusError(f"{method} {self._url}{target}: {response.status} {bytes(response.body[:500])!r}")
         return response
 
 

@@ -16,6 +16,8 @@ def render(result: Result) -> str:
     if result.retries:
         counts = "; ".join(f'{count:,} in the column "{column}"' for column, count in result.retries.items())
         parts.append(f"The clients retried requests that got a server error (5xx). Number of retries: {counts}.")
+    if result.note:
+        parts.append(result.note)
     rounds = "1 round" if result.rounds == 1 else f"{result.rounds} rounds"
     return "\n\n".join([*parts, f"Measured in {rounds} with `{result.command}`."])
 
@@ -27,7 +29,7 @@ def render_summary(plain: Result, secure: Result, workloads: Sequence[str]) -> s
     for name in dict.fromkeys([*workloads, *map(_worst_workload, variants)]):
         row = plain.rows[name]
         values = [quantity(row.median(column), row.unit) for column in plain.columns]
-        speedups = [speedup(result.rows[name], result.peers, result.rounds) for result in variants]
+        speedups = [speedup(result.rows[name], result.peers) for result in variants]
         rows.append([name, *values, *speedups])
     header = [f"workload ({plain.machine.cores} cores)", *plain.columns, "speedup", "with TLS and access control"]
     return table(header, rows)
@@ -85,7 +87,7 @@ def _values_table(result: Result) -> str:
     for name, peers in _comparisons(result.peers).items():
         header.append(f"speedup over {name}")
         for cells, row in zip(rows, result.rows.values(), strict=True):
-            cells.append(speedup(row, peers, result.rounds))
+            cells.append(speedup(row, peers))
     if any(row.ratio is not None for row in result.rows.values()):
         header.append("ratio")
         for cells, row in zip(rows, result.rows.values(), strict=True):
@@ -99,11 +101,11 @@ def _comparisons(peers: list[str]) -> dict[str, list[str]]:
     return best | {peer: [peer] for peer in peers[:1]}
 
 
-def speedup(row: Row, peers: list[str], rounds: int) -> str:
+def speedup(row: Row, peers: list[str]) -> str:
     if (speedups := row.speedups(peers)) is None:
         return ""
     median, worst, best = speedups
-    return f"**{median:.2f}**" + (f" ({worst:.2f}–{best:.2f})" if rounds > 1 else "")
+    return f"**{median:.2f}**" + (f" ({worst:.2f}–{best:.2f})" if len(row.samples[RAFTFS]) > 1 else "")
 
 
 def _costs_table(result: Result) -> list[str]:

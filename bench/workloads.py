@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 KIB, MIB = 1024, 1024 * 1024
 SMALL_BYTES, _MEDIUM_BYTES, _RANGE_BYTES = 4 * KIB, 256 * KIB, 64 * KIB
-_LARGE_PUTS: Final = 2  # per round
+LARGE_PUTS: Final = 2  # per round
 _LIST_CLIENTS: Final = 4
 _SPOT_CHECKS: Final = 10  # objects that are read back after a write workload
 
@@ -59,6 +59,9 @@ class Session:
     async def get_small(self) -> Sample:
         return await self._measure(self._get, self._small_reads)
 
+    async def get_small_once(self, count: int) -> Sample:
+        return await self._measure(self._get, random.sample(self._small, count), seconds=math.inf)
+
     async def head(self) -> Sample:
         async def head(stored: StoredObject) -> None:
             verify(await self._store.size(stored.key) == stored.size, f"wrong size for {stored.key}")
@@ -92,7 +95,7 @@ class Session:
         return await self._measure(self._get, _shuffled_cycle(self._medium))
 
     async def put_large(self) -> Sample:
-        new = [self._factory.new("large", self._options.large_mib * MIB) for _ in range(_LARGE_PUTS)]
+        new = [self._factory.new("large", self._options.large_mib * MIB) for _ in range(LARGE_PUTS)]
         uploads = [(stored.key, self._factory.payload(stored)) for stored in new]
         for _, payload in uploads:
             _ = payload.sha256  # computed before the clock starts
@@ -105,6 +108,10 @@ class Session:
 
     async def get_large(self) -> Sample:
         return self._in_mb_per_s(await self._measure(self._get, itertools.cycle(reversed(self._large)), clients=1))
+
+    async def get_large_once(self) -> Sample:
+        """Read the objects of the last ``put_large``."""
+        return self._in_mb_per_s(await self._measure(self._get, self._large[-LARGE_PUTS:], clients=1, seconds=math.inf))
 
     async def get_range(self) -> Sample:
         async def get_range(stored: StoredObject) -> None:

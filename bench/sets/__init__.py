@@ -18,6 +18,7 @@ TIME_SHARES: Final = {
     "slow_clients": 20,
     "overload": 100,
     "keys": 10,
+    "disks": 40,
     "s3_clients": 22,
     "s3_clients_tls": 24,
 }

@@ -39,7 +39,7 @@ def render_summary() -> str:
             continue
         row = result.rows[workload]
         value = tables.quantity(row.median(results.RAFTFS), row.unit)
-        rows.append([label, value, peer, tables.speedup(row, [peer], result.rounds)])
+        rows.append([label, value, peer, tables.speedup(row, [peer])])
     return tables.table(["workload", "raftfs", "compared with", "speedup"], rows)
 
 

@@ -11,10 +11,11 @@ from xml.etree import ElementTree
 import pytest
 
 from bench import chart, machine, results, tables, workloads
+from bench.disk_saturation import Attempts
 from bench.objects import ObjectFactory, Payload
 from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
-from bench.stores import PAGE_KEYS, Store
+from bench.stores import PAGE_KEYS, StatusError, Store
 
 MACHINE = Machine("2026-01-01", "a CPU", 2, 8, "6.1", "3.11.2", 0.5, 0.0)
 OPTIONS = argparse.Namespace(rounds=2, seconds=0.002, clients=2, objects=20, large_mib=1)
@@ -74,6 +75,25 @@ async def test_wrong_response_fails_the_run(tmp_path: Path, defect: str) -> None
     with pytest.raises((VerificationError, ExceptionGroup)) as raised:
         await compare(MemoryStore(defect), tmp_path)
     assert raised.type is VerificationError or raised.group_contains(VerificationError)
+
+
+async def test_saturation_counts_failed_requests_but_stops_at_wrong_data() -> None:
+    async def request(error: Exception | None) -> None:
+        if error is not None:
+            raise error
+
+    attempts = Attempts(math.inf)
+    await attempts.send(request, [None, StatusError(), TimeoutError(), ConnectionError(), None], clients=3)
+    assert (attempts.completed, attempts.failed) == (2, 3)
+    with pytest.raises(ExceptionGroup) as raised:
+        await attempts.send(request, [VerificationError()])
+    assert raised.group_contains(VerificationError)
+
+
+def test_counts_and_zeros_have_no_speedup_and_one_sample_has_no_range() -> None:
+    assert tables.speedup(row("", raftfs=[1.0], peer=[2.0]), ["peer"]) == ""
+    assert tables.speedup(row("/s", raftfs=[1.0], peer=[0.0]), ["peer"]) == ""
+    assert tables.speedup(row("/s", raftfs=[1.0], peer=[2.0]), ["peer"]) == "**0.50**"
 
 
 def test_objects_have_distinct_content() -> None:
