@@ -74,9 +74,11 @@ aging() { # a simulated year, and leaks that its verdict must find
     "$bin/python" -m tests.system.aging --days 365 && "$bin/python" -m pytest -m deep tests/system/aging
 }
 
-day() { # an hour in which nothing may happen, and incidents that its verdict must find
+day() { # an hour in which nothing may happen, 15 minutes of it on hard disks, and incidents that its verdict must find
     [ -c /dev/fuse ] || modprobe fuse
-    "$bin/python" -m tests.system.ordinary_day --minutes 60 && "$bin/python" -m pytest -m deep tests/system/ordinary_day
+    "$bin/python" -m tests.system.ordinary_day --minutes 60 &&
+        "$bin/python" -m tests.system.ordinary_day --minutes 15 --hard-disks &&
+        "$bin/python" -m pytest -m deep tests/system/ordinary_day
 }
 
 alerts() { "$bin/python" -m pytest -m deep tests/system/alerts; } # each critical alert fires and clears

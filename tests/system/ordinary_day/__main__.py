@@ -20,13 +20,15 @@ from tests.system.ordinary_day.installation import install
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.system.ordinary_day", description=__doc__)
     parser.add_argument("--minutes", type=float, default=2)
-    minutes = parser.parse_args().minutes
+    parser.add_argument("--hard-disks", action="store_true", help="use modelled hard disks with a small page cache")
+    options = parser.parse_args()
+    minutes = options.minutes
     if minutes < 1:
         parser.error("a verdict needs at least one minute")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # to unmount and stop everything
     folder = Path(tempfile.mkdtemp(prefix="ordinary-day-"))
     print(f"the logs are in {folder}", flush=True)
-    with install(folder, minutes) as site:
+    with install(folder, minutes, hard_disks=options.hard_disks) as site:
         incidents = run_day(site, 60 * minutes)
     for incident in incidents:
         print(f"INCIDENT: {incident.kind}: {incident.text}")

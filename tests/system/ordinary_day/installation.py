@@ -27,7 +27,7 @@ from tests.support.clusters import wait_until
 from tests.support.ports import free_address
 from tests.support.processes import background_process, wait_until_listening
 from tests.support.prometheus import INTERVAL_S, Prometheus, run_prometheus
-from tests.system.ordinary_day.disks import mounted_disks
+from tests.system.ordinary_day.disks import mounted_disks, mounted_hard_disks
 
 S3_KEY = "application"
 BUCKET = "uploads"
@@ -52,11 +52,12 @@ class Site:
 
 
 @contextmanager
-def install(folder: Path, minutes: float) -> Iterator[Site]:
+def install(folder: Path, minutes: float, *, hard_disks: bool = False) -> Iterator[Site]:
     skip_unless_mountable()
     with ExitStack() as stack:
         disks = [folder / "disks" / node for node in _NODES]
-        stack.enter_context(mounted_disks(disks, minutes))
+        mounted = mounted_hard_disks if hard_disks else mounted_disks
+        stack.enter_context(mounted(disks, minutes))
         cluster = stack.enter_context(_make_cluster(folder / "cluster", disks))
         fs = stack.enter_context(cluster.client())
         wait_until("the newest data format", lambda: fs.admin.cluster.status().format == FORMAT_VERSION)
