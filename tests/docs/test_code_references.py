@@ -119,7 +119,7 @@ def test_names_on_each_page_exist(page: Path) -> None:
         ("`complete_index`", "`completed_up_to_index`"),
         ("```text\nLeader ──► Raft.step\n```", "```text\nLeader ──► Raft.close_file\n```"),
         ("```text\n│ CommitFile, and/or WebDAV │\n```", "```text\n│ CommitFolder, and/or WebDAV │\n```"),
-        ("```text\n│ copying/ │\n```", "```text\n│ follow/ │\n```"),
+        ("```text\n│ copying/ │\n```", "```text\n│ mirroring/ │\n```"),
     ],
 )
 def test_wrong_name_is_detected(right: str, wrong: str) -> None:
