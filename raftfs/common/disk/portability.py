@@ -82,8 +82,13 @@ def read_from_page_cache(file: int, size: int, start: int) -> bytes:
 
 def may_be_in_page_cache(file: int, size: int, start: int) -> bool:
     """Return False if a part of the range is known not to be cached. Unlike a read, this never involves the disk."""
+    return 0 not in page_cache_flags(file, size, start)
+
+
+def page_cache_flags(file: int, size: int, start: int) -> bytes:
+    """Return 1 for each memory page of the range that is cached and 0 for the others, or b"" if that is unknown."""
     if sys.platform != "linux":
-        return True
+        return b""
     import ctypes  # imported late, to keep the start of clients fast
     import mmap
 
@@ -95,11 +100,13 @@ def may_be_in_page_cache(file: int, size: int, start: int) -> bool:
     map_file.restype = ctypes.c_ssize_t
     address = map_file(None, length, mmap.PROT_READ, mmap.MAP_SHARED, file, ctypes.c_int64(first))
     if address == -1:
-        return True
-    flags = (ctypes.c_ubyte * -(-length.value // mmap.PAGESIZE))()
-    status = libc.mincore(ctypes.c_void_p(address), length, flags)
+        return b""
+    flags = bytearray(-(-length.value // mmap.PAGESIZE))
+    status = libc.mincore(ctypes.c_void_p(address), length, ctypes.byref(ctypes.c_ubyte.from_buffer(flags)))
     libc.munmap(ctypes.c_void_p(address), length)
-    return status != 0 or all(flag & 1 for flag in flags)
+    if status != 0:
+        return b""
+    return bytes(flags).translate(b"\0\1" * 128)  # only the lowest bit is defined
 
 
 @cache

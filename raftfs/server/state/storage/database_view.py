@@ -173,11 +173,12 @@ class DatabaseView:
         if len(data) != PAGE_BYTES or page_checksum(page, data) != checksum:
             self.corrupt_page = page
             return None
-        return self._with_virtual_header(data) if page == 1 else data
+        return with_virtual_header(data, self.generation) if page == 1 else data
 
-    def _with_virtual_header(self, first_page: bytes) -> bytes:
-        """Hide the WAL from SQLite, and make it drop its cache whenever the view has changed."""
-        page = bytearray(first_page)
-        page[_JOURNAL_MODE] = _ROLLBACK_JOURNAL
-        page[_CHANGE_COUNTER] = (self.generation % 2**32).to_bytes(4, "big")
-        return bytes(page)
+
+def with_virtual_header(first_page: bytes, generation: int) -> bytes:
+    """Hide the WAL from SQLite, and make it drop its cache whenever ``generation`` has changed."""
+    page = bytearray(first_page)
+    page[_JOURNAL_MODE] = _ROLLBACK_JOURNAL
+    page[_CHANGE_COUNTER] = (generation % 2**32).to_bytes(4, "big")
+    return bytes(page)

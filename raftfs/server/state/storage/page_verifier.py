@@ -89,6 +89,10 @@ class PageVerifier:
         first = error if self.corruption.cancelled() else self.corruption.result()
         return StateCorrupt(f"{first.detail}; this member is repairing its database, so retry or use another member")
 
+    def copy_checksums(self) -> array[int]:
+        """Return the checksums of the database file, starting with that of page 1."""
+        return self._checksums[:]
+
     def hook_reads(self, files: OpenedFiles, *, is_writer: bool) -> tuple[FileHook, FileHook]:
         """Verify all further reads from these files of a connection."""
         database = PageCheck(self._read_if_intact, self._recheck_for_writer if is_writer else self._recheck)

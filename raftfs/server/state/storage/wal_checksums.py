@@ -10,7 +10,8 @@ import mmap
 import os
 import struct
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -77,13 +78,13 @@ class WalChecksums:
         # Not closed before ``close``, because closing a descriptor drops SQLite's locks on that file.
         self._index_fd = os.open(sidecar_path(database, "-shm"), os.O_RDONLY)
         self._index = mmap.mmap(self._index_fd, INDEX_HEADER.size, access=mmap.ACCESS_READ)
-        self._fd = portability.open_without_atime(self._path, os.O_RDWR)
+        self.fd = portability.open_without_atime(self._path, os.O_RDWR)
         self.update()
 
     def close(self) -> None:
         self._index.close()
         os.close(self._index_fd)
-        os.close(self._fd)
+        os.close(self.fd)
 
     def update(self) -> int:
         """Compute the checksums of the frames that were committed since the last call, and return the number of all
@@ -102,7 +103,7 @@ class WalChecksums:
                 raise CorruptData(f"{self._path} has lost its frames from offset {frame_page_offset(count)} on")
             while (first := len(frames)) < count:
                 size = min(FRAMES_PER_READ, count - first) * FRAME_BYTES
-                block = os.pread(self._fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
+                block = os.pread(self.fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
                 if len(block) < size:
                     raise CorruptData(f"{self._path} is truncated after offset {frame_page_offset(first)}")
                 for page, database_pages, data in _FRAME.iter_unpack(block):
@@ -128,13 +129,19 @@ class WalChecksums:
                 opened.st_ino, opened.st_mtime_ns, self._salts, self.database_pages, count, first, frames
             )
 
+    @contextmanager
+    def frozen_frames(self) -> Iterator[list[tuple[int, int]]]:
+        """Yield (page, checksum) of each committed frame. The writer's next commit waits for the end of the block."""
+        with self._lock:
+            yield self._frames[: self._committed_frames]
+
     def state(self) -> WalState:
         """Return the WAL's salts and number of frames, after an ``update``. Only for the writer."""
         count = self.update()
         return WalState(self._salts, count)
 
     def file_bytes(self) -> int:
-        return os.lseek(self._fd, 0, os.SEEK_END)  # much cheaper than ``stat``
+        return os.lseek(self.fd, 0, os.SEEK_END)  # much cheaper than ``stat``
 
     def has_version(self, page: int, checksum: int) -> bool:
         """Return True if some frame holds ``page`` with this checksum."""
@@ -151,7 +158,7 @@ class WalChecksums:
     def read_if_intact(self, offset: int) -> bytes | None:
         try:
             page, checksum = self._frames[offset // FRAME_BYTES]
-            data = os.pread(self._fd, PAGE_BYTES, offset)
+            data = os.pread(self.fd, PAGE_BYTES, offset)
         except (IndexError, OSError):
             return None
         return data if google_crc32c.value(data) ^ page == checksum else None
@@ -163,7 +170,7 @@ class WalChecksums:
             if position >= len(self._frames):  # just committed; SQLite's own read would update the access time
                 self.update()
             page, checksum = self._frames[position]
-            data = source(self._fd, offset, page, checksum)
+            data = source(self.fd, offset, page, checksum)
         except (IndexError, OSError, CorruptData):
             return None
         return data if google_crc32c.value(data) ^ page == checksum else None
@@ -202,7 +209,7 @@ class WalChecksums:
 
     def verify_on_disk(self) -> None:
         """Verify the newest frame of each page, bypassing the page cache. Raises CorruptData."""
-        portability.drop_page_cache(self._fd)
+        portability.drop_page_cache(self.fd)
         with self._lock:
             salts = self._salts
             frames = self._frames.copy()
@@ -225,8 +232,8 @@ class WalChecksums:
             if flip is None:
                 raise self._corrupt_frame_error(position)
             with fsync.guard_write(self._path):
-                os.pwrite(self._fd, flip.correct_byte, frame_page_offset(position) + flip.offset)
-            fsync.sync_data(self._fd, self._path)
+                os.pwrite(self.fd, flip.correct_byte, frame_page_offset(position) + flip.offset)
+            fsync.sync_data(self.fd, self._path)
             corrected.append(page)
         return corrected
 
@@ -237,7 +244,7 @@ class WalChecksums:
                 yield position
 
     def _read_page(self, position: int) -> bytes:
-        return os.pread(self._fd, PAGE_BYTES, frame_page_offset(position))
+        return os.pread(self.fd, PAGE_BYTES, frame_page_offset(position))
 
     def _corrupt_frame_error(self, position: int) -> CorruptPage:
         page, _ = self._frames[position]
