@@ -21,6 +21,19 @@ MODERATE: Final = 1
 
 _POINTS: Final = {Weight.LIGHT: 0, Weight.MODERATE: MODERATE, Weight.HEAVY: HEAVY}
 _SMALL_TRANSACTION_OPERATIONS_MAX: Final = 8
+_BULK_COMMANDS: Final = frozenset(
+    {
+        c.CompleteMultipart,
+        c.Erase,
+        c.Forget,
+        c.ImportHistoryPolicy,
+        c.ReleaseWithheld,
+        c.SetHistoryPolicy,
+        c.Undelete,
+        c.UploadAbort,
+        c.WithholdVersions,
+    }
+)
 
 
 def weight_of(command: c.Command, reader: Reader) -> int:
@@ -34,9 +47,28 @@ def weight_of(command: c.Command, reader: Reader) -> int:
             return 0
         return HEAVY if any(map(is_heavy_deletion, command.keys)) else min(HEAVY, MODERATE * len(command.keys))
     if type(command) is c.Copy:
-        try:
-            source = if_cached(reader.run_query, stat_path, command.source)
-        except NotCached:
-            return HEAVY
-        return HEAVY if source is not None and source.is_directory else 0
+        return HEAVY if _may_be_directory(command.source, reader) else 0
     return _POINTS[command.properties.weight]
+
+
+def is_bulk(command: c.Command, reader: Reader) -> bool:
+    """Return True if a command may read many scattered pages, so that ``Proposer.propose`` should prefetch them.
+    The jobs that delete by age do that themselves, because they must check the clocks and read holds afterwards."""
+    if type(command) is c.Transaction:
+        items = len(command.conditions) + len(command.operations)
+        return items >= limits.PREFETCH_ITEMS_MIN or any(is_bulk(one, reader) for one in command.operations)
+    if type(command) is c.DeleteKeys:
+        return len(command.keys) >= limits.PREFETCH_ITEMS_MIN or any(map(is_heavy_deletion, command.keys))
+    if type(command) is c.Copy or type(command) is c.Rename:
+        return _may_be_directory(command.source, reader)
+    if type(command) is c.Remove:
+        return command.recursive
+    return type(command) in _BULK_COMMANDS
+
+
+def _may_be_directory(path: str, reader: Reader) -> bool:
+    try:
+        found = if_cached(reader.run_query, stat_path, path)
+    except NotCached:
+        return True
+    return found is not None and found.is_directory

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -53,7 +54,8 @@ class KeyDeletions:
 
         # A retry gets the stored results only if they belong to the same keys.
         request_hash = request_fingerprint(replace(requested, keys=[requested.keys[number] for number in allowed]))
-        command = replace(requested, keys=await self._with_histories([keys[number] for number in allowed], write))
+        leading = await self._leading_keys([keys[number] for number in allowed])
+        command = replace(requested, keys=await self._with_histories(leading, write))
         result = await proposer.propose(command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash)
         applied = iter(outcomes_of(result))
         outcomes = []
@@ -80,6 +82,18 @@ class KeyDeletions:
         except Forbidden as denial:
             return denial
         return None
+
+    async def _leading_keys(self, keys: list[KeyDeletion]) -> list[KeyDeletion]:
+        """Return as many keys as can be loaded well within a request's deadline, and applied without a long pause."""
+        if len(keys) <= limits.DELETED_COLD_KEYS_MAX:
+            return keys
+        if await self._proposer.has_cold_member():
+            count = limits.DELETED_COLD_KEYS_MAX
+        elif self._buckets.state_of(keys[0].path).versioning.status is not None:
+            count = limits.DELETED_VERSIONED_KEYS_MAX
+        else:
+            return keys
+        return [key for group in islice(group_versions(keys), count) for key in group]
 
     async def _with_histories(self, keys: Sequence[KeyDeletion], write: WriteOptions) -> list[KeyDeletion]:
         """Prepare the deletions of versions as for a ``Forget``. Omit the last keys if their gaps would not fit."""

@@ -73,7 +73,7 @@ class TransactionRunner:
         else:
             check = None
             if write.spares_settings:
-                check = partial(self._reader.run_query, require_no_settings_removed, command)
+                check = partial(require_no_settings_removed, self._reader, command)
             result = await self._proposer.propose(
                 command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash, check=check
             )

@@ -189,7 +189,9 @@ class RetentionEnforcer:
 
     async def expire_uploads(self) -> None:
         while self.may_delete_by_age and self._reader.run_query(has_expired_uploads, self._clocks.time_ms()):
-            await paced(self._clock.monotonic, self._proposer.propose(UploadExpire()))
+            await self._proposer.prefetch(UploadExpire())
+            if self.may_delete_by_age:
+                await paced(self._clock.monotonic, self._proposer.propose(UploadExpire()))
 
     async def prune_history(self) -> None:
         """Delete all history that is past its retention, in bounded steps with pauses for other requests."""
@@ -209,6 +211,9 @@ class RetentionEnforcer:
             await self.holds.publish(will_prune=False)
         # Checked again for each step: the clocks or the leader can change during a long run.
         while await when_cached(self._may_prune):
+            await self._proposer.prefetch(Prune())
+            if not self.may_delete_by_age:
+                return
             if self._clock.monotonic() >= holds_until_s:
                 await self.holds.publish(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
+from raftfs.errors import Unavailable
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.context import ServiceContext
@@ -250,14 +251,20 @@ class ExpendableHistoryPruner:
         # What a snapshot keeps is found again by every search, and must not cost log entries on a full disk.
         versions = await self._thread.call(lambda reader: reader.run_query(select_prunable, batch))
         if versions:
-            self._warn(bucket)
             grace_ms = None
             if is_urgent and self._context.reader.applied_position().format >= Since.READ_WINDOW:
                 grace_ms = int(1000 * min(self._chunk_grace_s, limits.HISTORY_READ_S))
-            await self._proposer.propose(PruneExpendable(versions, grace_ms))
+            command = PruneExpendable(versions, grace_ms)
+            await self._proposer.prefetch(command)
+            await self._publish_holds()  # again, if that took long
+            if not self._retention.may_delete_by_age:
+                raise Unavailable("paused, because the leader or the cluster time has changed", outcome="not_applied")
+            self._warn(bucket)
+            await self._proposer.propose(command)
             while await when_cached(self._context.reader.run_query, has_unreferenced_contents):
                 await self._rest_after(started_s)
                 started_s = self._context.clock.monotonic()
+                await self._proposer.prefetch(PruneExpendable([]))
                 await self._proposer.propose(PruneExpendable([]))
         await self._rest_after(started_s)
 

@@ -8,7 +8,7 @@ from collections import Counter, deque
 from dataclasses import dataclass, field
 
 from raftfs import limits
-from raftfs.errors import Overloaded, PreconditionFailed, StorageFull
+from raftfs.errors import Overloaded, PreconditionFailed, StorageFull, Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
 from raftfs.server.service.proposals import Proposer
@@ -122,4 +122,7 @@ class LifecycleWorker:
             self._latencies_s.append(self._clock.monotonic() - started_s)
             return result
 
+        await self._proposer.prefetch(command)
+        if not self._retention.may_delete_by_age:
+            raise Unavailable("paused, because the leader or the cluster time has changed", outcome="not_applied")
         return await paced(self._clock.monotonic, commit())

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from raftfs import AsyncClient, Client
+from raftfs import AsyncClient, Client, limits
 from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
@@ -130,3 +130,12 @@ async def test_watches_standbys_backups_and_undo_see_a_bulk_delete(tmp_path: Pat
 
         await site.history.undo("app", since=since)
         assert await read_tree(site) == before
+
+
+def test_many_keys_of_a_versioned_bucket_get_one_marker_each(s3: Any, bucket: str) -> None:
+    set_versioning(s3, bucket, "Enabled")
+    keys = [f"{number:04}" for number in range(limits.DELETED_VERSIONED_KEYS_MAX + 1)]
+    deleted = delete_all(s3, bucket, *keys)["Deleted"]
+    markers = s3.list_object_versions(Bucket=bucket)["DeleteMarkers"]
+    assert [one["Key"] for one in markers] == keys
+    assert [one["VersionId"] for one in markers] == [one["DeleteMarkerVersionId"] for one in deleted]

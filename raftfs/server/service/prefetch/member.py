@@ -1,0 +1,79 @@
+"""A member's part in prefetching: it reports whether its database is cold, and rehearses commands."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import Final
+
+from raftfs import limits
+from raftfs.common.disk.cache_probe import measure_read_s, sample_uncached_pages
+from raftfs.errors import RaftfsError
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.workers import WorkerPool
+from raftfs.server.state.rehearsal import Rehearser
+
+_log = logging.getLogger(__name__)
+
+PROBE_REQUEST: Final = "cache"
+REHEARSAL_REQUEST: Final = "rehearse"
+COLD: Final = b"cold"
+
+_MEASUREMENT_S_MAX: Final = 0.1
+
+
+class MemberPrefetcher:
+    def __init__(self, context: ServiceContext, rehearser: Rehearser) -> None:
+        self._context = context
+        self._rehearser = rehearser
+        self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
+        self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
+        self._measurement: asyncio.Task[float] | None = None
+        self._is_closed = False
+        context.transport.set_handler(PROBE_REQUEST, self._on_probe)
+        context.transport.set_handler(REHEARSAL_REQUEST, self._on_rehearsal)
+
+    async def is_cold(self) -> bool:
+        """Return True if a part of the database is not cached, and the disk is slow to read it."""
+        if self._is_closed:
+            return False
+        pages = await self._probe_threads.run(sample_uncached_pages, self._rehearser.files)
+        if not pages:
+            return False
+        if self._measurement is None or self._measurement.done():
+            reads = self._probe_threads.run(measure_read_s, pages)
+            self._measurement = self._context.background.spawn(reads, "read latency")
+        with suppress(TimeoutError, OSError):
+            latency_s = await asyncio.wait_for(asyncio.shield(self._measurement), _MEASUREMENT_S_MAX)
+            return latency_s >= limits.PREFETCH_SLOW_READ_S
+        return True
+
+    async def rehearse(self, envelope: bytes) -> None:
+        """Raises Unavailable or DeadlineExceeded if this member is not up to date."""
+        now_s = self._context.clock.monotonic
+        deadline_s = now_s() + limits.PREFETCH_S_MAX
+
+        def should_stop() -> bool:
+            return self._is_closed or now_s() > deadline_s
+
+        # In an older state, a step of pruning would read the pages of the previous step.
+        await self._context.consensus.barrier(timeout_s=limits.PREFETCH_FOLLOWER_S_MAX)
+        if should_stop():
+            return
+        try:
+            await self._rehearsal_threads.run(self._rehearser.rehearse, envelope, should_stop)
+        except (RaftfsError, OSError) as error:  # the state machine meets it too, and handles it
+            _log.debug("cannot rehearse a command: %s", error)
+
+    async def _on_probe(self, _peer: str, _payload: memoryview) -> bytes:
+        return COLD if await self.is_cold() else b""
+
+    async def _on_rehearsal(self, _peer: str, payload: memoryview) -> bytes:
+        await self.rehearse(bytes(payload))
+        return b""
+
+    async def close(self) -> None:
+        self._is_closed = True
+        await self._rehearsal_threads.close()
+        await self._probe_threads.close()
