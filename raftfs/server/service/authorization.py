@@ -19,7 +19,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.common import paths, permissions
-from raftfs.common.disk.cached_reads import when_cached
+from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http.rate_limits import RateLimiter
 from raftfs.common.net.tokens import HOLD_PREFIX
 from raftfs.common.revisions import StoreRevision
@@ -488,11 +488,19 @@ class AccessControl:
             return
         if not caller.is_trusted:
             await require_quotas_stay(command, caller, self._reader, self._list_thread)
-        await when_cached(self._require_history_stays, command, caller)
+        now_ms = self._consensus.clocks.time_ms()
 
-    def _require_history_stays(self, command: Command, caller: Caller) -> None:
-        with self._reader.transaction():
-            require_history_stays(command, caller, self._reader, self._consensus.clocks.time_ms())
+        def check_history(reader: Reader) -> None:
+            with reader.transaction():
+                require_history_stays(command, caller, reader, now_ms)
+
+        if not isinstance(command, commands.Transaction):
+            await when_cached(check_history, self._reader)
+            return
+        with suppress(NotCached):
+            if_cached(check_history, self._reader)
+            return
+        await self._list_thread.call(check_history)  # ``when_cached`` would repeat all operations for each missing page
 
     def _refresh_grants(self, caller: Caller) -> None:
         """Give the caller its current grants, which may have changed during a long upload. The state machine rejects
