@@ -65,6 +65,7 @@ class MemberPrefetcher:
             await self._rehearsal_threads.run(self._rehearser.rehearse, envelope, should_stop)
         except (RaftfsError, OSError) as error:  # the state machine meets it too, and handles it
             _log.debug("cannot rehearse a command: %s", error)
+        await self._context.consensus.run_between_entries(lambda machine: machine.wal.expect_scattered_writes())
 
     async def _on_probe(self, _peer: str, _payload: memoryview) -> bytes:
         return COLD if await self.is_cold() else b""

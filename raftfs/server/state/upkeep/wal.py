@@ -35,6 +35,7 @@ class WriteAheadLog:
         self._emptying_s = 0.0  # readers can make it take several attempts, of which the first does most of the work
         self.checkpoint_lock = threading.Lock()  # also held while the database file is verified or wiped
         self.last_entry_bytes = 0
+        self._scattered_commits = 0  # for how many more commits ``expect_scattered_writes`` holds
         self.needs_emptying = False  # whether ``empty_if_too_large`` should be called
         self.is_shrink_pending = False  # the database file will shrink when the WAL is emptied
 
@@ -47,6 +48,10 @@ class WriteAheadLog:
         """Set the size that the free disk space allows."""
         self._bytes_max = bytes_max
 
+    def expect_scattered_writes(self) -> None:
+        """Keep the checkpoints short for a while, because a slow disk will need a seek for each page."""
+        self._scattered_commits = limits.STATE_SCATTERED_COMMITS
+
     @property
     def is_disk_nearly_full(self) -> bool:
         return self._bytes_max < limits.STATE_WAL_CALM_BYTES
@@ -57,6 +62,8 @@ class WriteAheadLog:
     def is_too_large(self) -> bool:
         """Return True if the WAL should be emptied, which delays the next entry in proportion to the WAL's size. The
         threshold is low for small entries (latency), and high while many writers fill the entries (throughput)."""
+        if self._scattered_commits and len(self._db.verifier.wal.newest_checksums()) >= limits.STATE_SCATTERED_PAGES:
+            return True
         is_calm = self.last_entry_bytes <= limits.STATE_ENTRY_CALM_BYTES
         bytes_max = limits.STATE_WAL_CALM_BYTES if is_calm else self._window.size
         return self._unsynced_bytes() >= min(bytes_max, self._bytes_max)
@@ -66,6 +73,8 @@ class WriteAheadLog:
 
     def checksum_new_frames(self) -> None:
         """Call this right after each commit, while its frames are still in the kernel's cache."""
+        if self._scattered_commits:
+            self._scattered_commits -= 1
         try:
             self._db.verifier.wal.update()
         except CorruptData as error:
