@@ -263,6 +263,8 @@ EXEMPT_CONSTANTS = {
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/database_view": {"STATE_READER_CACHE_BYTES", "_BACKFILL_ATTEMPTED_OFFSET", "_PREFETCH_BYTES"},
+    "storage/scratch_view": {"STATE_READER_CACHE_BYTES"},
+    "rehearsal": {"_ATTEMPTS_MAX", "_BLOCK_BYTES", "_MISSED_BLOCKS_MAX"},
     "table_scan": {"USAGE_ROWS_PER_READ"},
     "tables/name_prefetch": {"BATCH_MAX"},
     "tables/batch_insert": {"_ROWS_PER_INSERT"},
