@@ -165,8 +165,8 @@ HEALTHY = {
     'raftfs_disk_full{instance="w"}': "0",
     'raftfs_disk_free_bytes{instance="w"}': "6e9",
     'raftfs_disk_size_bytes{instance="w"}': "1e11",
-    'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+100x150",
+    'raftfs_fsync_seconds_bucket{instance="1",le="2.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="+Inf"}': "0+100x150",
     'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(30 * 86400),
     'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="peer"}': str(6 * 86400),  # short-lived
@@ -235,7 +235,7 @@ UNHEALTHY = {
     "RaftfsWitnessUnprepared": {'raftfs_witness_free_bytes{instance="w"}': "0"},
     "RaftfsWitnessDiskFull": {'raftfs_witness_free_bytes{instance="w"}': "0", 'raftfs_disk_full{instance="w"}': "1"},
     "RaftfsStorageFault": {'raftfs_member_storage_fault{instance="1",member="n2",cause="chunk writes fail"}': "1"},
-    "RaftfsFsyncSlow": {'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+98x150"},
+    "RaftfsFsyncSlow": {'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+98x150"},
     "RaftfsCertificateExpires": {
         'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(13 * 86400)
     },
