@@ -64,6 +64,7 @@ class ErasureWiper:
         self._log_truncation: _PendingLogTruncation | None = None
         self._next_state_s = float("-inf")
         self._problem: str | None = None  # why the state could not be wiped
+        self._leftover_directories: list[str] = []  # as of the last round in which only they could delay the erasure
         if self._finished_index:
             self._update_status(self._reader.run_query(load_erasure_progress))
 
@@ -176,7 +177,10 @@ class ErasureWiper:
         # Erasure is reported only as far as the log, the state and the chunks have all been wiped.
         reached = min(self._consensus.log_retained_from_index, self._state_index, self._chunks_index)
         index = max((seal for seal in self._covered_indexes if seal <= reached), default=0)
-        if index <= self._finished_index or self._leftover_directories():
+        if index <= self._finished_index:
+            return
+        self._leftover_directories = await self._workers.run(self._find_leftover_directories)
+        if self._leftover_directories:
             return
         try:
             await self._workers.run(fsync.write_durably, self._data_dir / WIPED_INDEX_FILE, b"%d\n" % index)
@@ -187,7 +191,7 @@ class ErasureWiper:
         self._covered_indexes = {seal: covered for seal, covered in self._covered_indexes.items() if seal > index}
         _log.info("erased the versions that were permanently deleted up to log index %d", self._status.erased_index)
 
-    def _leftover_directories(self) -> list[str]:
+    def _find_leftover_directories(self) -> list[str]:
         """Return the directories left by repairs and recoveries. Only the operator deletes them, because they may hold
         the last copy of some data."""
         return sorted(str(path) for name in ("damaged-*", "former-*", "survey") for path in self._data_dir.glob(name))
@@ -205,7 +209,7 @@ class ErasureWiper:
             )
         elif self._chunks_index < sealed:
             status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
-        elif directories := self._leftover_directories():
+        elif directories := self._leftover_directories:
             status.wipe_problem = (
                 f"{', '.join(directories)} may still contain permanently deleted data: delete it manually to finish "
                 "the erasure"
