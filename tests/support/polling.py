@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(20):
+async def until(condition: Callable[[], bool], timeout_s: float = 20) -> None:
+    async with asyncio.timeout(timeout_s):
         while not condition():  # noqa: ASYNC110  # the observed objects set no event
             await asyncio.sleep(0.01)
 

@@ -93,10 +93,11 @@ class SlowDisk:
         """Return the requests that the disk has received, but has not started to serve."""
         return [Request(**fields) for fields in self._call()["waiting"]]
 
-    def evict_cache(self) -> None:
+    def evict_cache(self, *skipped: str) -> None:
         """Write back and drop the cached content of all files, and on ext4 also of directories. Inodes and mapped pages
-        stay cached. The disk may be in use, but must not be held."""
-        subprocess.run([sys.executable, "-IS", eviction.__file__, self.path, self.device], check=True)
+        stay cached. The disk may be in use, but must not be held. To save time, the files below directories with
+        the names ``skipped`` stay cached."""
+        subprocess.run([sys.executable, "-IS", eviction.__file__, self.path, self.device, *skipped], check=True)
 
     def evict_clean_content(self) -> None:
         """Drop the cached file content that is already written back, as a shortage of memory does. Unlike

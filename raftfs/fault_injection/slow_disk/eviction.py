@@ -1,5 +1,5 @@
-"""Empties the kernel's caches of one mounted file system: ``python eviction.py MOUNTPOINT [DEVICE]``. Without the
-device, it only drops the clean pages of files.
+"""Empties the kernel's caches of one mounted file system: ``python eviction.py MOUNTPOINT [DEVICE [SKIPPED...]]``.
+Without the device, it only drops the clean pages of files.
 
 This is a separate process, because closing a file releases the locks that SQLite holds on it in the same process.
 """
@@ -13,8 +13,11 @@ from contextlib import suppress
 _EXT4_IOC_CHECKPOINT = 0x4004662B
 
 
-def main(mountpoint: str, device: str | None = None) -> None:
-    files = [os.path.join(directory, name) for directory, _, names in os.walk(mountpoint) for name in names]
+def main(mountpoint: str, device: str | None = None, *skipped: str) -> None:
+    files = []
+    for directory, subdirectories, names in os.walk(mountpoint):
+        subdirectories[:] = [name for name in subdirectories if name not in skipped]
+        files += [os.path.join(directory, name) for name in names]
     if device is not None:
         subprocess.run(["sync", "--file-system", mountpoint], check=True)
     for file in filter(os.path.isfile, files):
