@@ -156,7 +156,7 @@ class ListThread(DatabaseReaderThread):
     async def call_repeatable(self, function: Callable[[Reader], T]) -> T:
         """Like ``call``, for a function that changes nothing before its last read."""
         with suppress(NotCached):
-            return await self.call(functools.partial(if_cached, function))
+            return await self.call(lambda reader: if_cached(function, reader))
         assert self._uncached is not None
         return await self._uncached.call(function)
 
