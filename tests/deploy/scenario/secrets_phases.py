@@ -11,7 +11,7 @@ from raftfs import AsyncClient
 from raftfs.common.net import certificates
 from raftfs.errors import NotTrusted, Unauthorized
 from tests.deploy.harness.controller import AnsibleController
-from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, PROMETHEUS_DIR
+from tests.deploy.harness.managed_cluster import PROMETHEUS_DIR
 from tests.deploy.harness.site_repository import SiteRepository
 from tests.deploy.scenario import checks
 from tests.deploy.scenario.interfaces import use_all_interfaces
@@ -75,7 +75,8 @@ async def stolen_credentials(trial: Scenario) -> None:
         for name in (*stolen, "my_app"):
             await client.admin.tokens.revoke(name, descendants=True)
         secret = "another-secret-from-the-vault"
-        await site.play("site.yml", variables=APPLY_VARIABLES | {"raftfs_apply_secrets": {"APP_SECRET": secret}})
+        site.variables["raftfs_apply_secrets"] = {"APP_SECRET": secret}
+        await site.play("site.yml")
         if await client.admin.tokens.s3_secret("my_app") != secret:
             raise CheckFailed("the declared key does not have its new secret")
     url = site.cluster.urls[site.members[0]]
