@@ -19,7 +19,14 @@ from tests.system.simulation.work_bounds.check import (
 from tests.system.simulation.work_bounds.metered_store import Cost
 
 SERVER = Path(raftfs.server.__file__).parent
-NO_QUERIES = {"transaction", "transaction_without_waiting", "in_transaction", "close", "verifies_pages"}
+NO_QUERIES = {
+    "avoid_disk_waits",
+    "transaction",
+    "transaction_without_waiting",
+    "in_transaction",
+    "close",
+    "verifies_pages",
+}
 PARAMETERS = {"lookup"}
 """Stands for ``stat_path`` or ``open_version``."""
 SINGLE_PAGES = {"estimate_chunks_after_seq"}

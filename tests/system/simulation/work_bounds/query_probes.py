@@ -58,6 +58,7 @@ from raftfs.server.state.reads.standby import (
 from raftfs.server.state.tables.authorship import load_authors
 from raftfs.server.state.tables.contents import has_unreferenced_contents
 from raftfs.server.state.tables.idempotency import load_stored_result
+from raftfs.server.state.tables.namespace import ancestors_revision
 from raftfs.server.state.tables.patches import find_patched, find_unpatched_chunks, read_content
 from raftfs.server.state.tables.settings import is_storage_declared_encrypted
 from raftfs.server.state.tables.steady_time import is_anything_locked
@@ -119,6 +120,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (read_timeline_id_at, revision),
         (require_on_timeline, revision, None),
         (load_stored_result, "00000001"),
+        (ancestors_revision, "/bucket/hot"),
         (load_quota, "/wide"),
         (load_pruned_histories, "/"),
         (find_entry_of_hold, ReadHold("/bucket/hot", revision)),
