@@ -252,18 +252,19 @@ async def test_connection_attempt_that_is_cancelled_as_its_handshake_ends_logs_n
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(log_loop_error)
         for iterations in range(1, 5):
+            echo = Echo()
             sock = socket.create_connection(("127.0.0.1", port))
             descriptor = sock.fileno()
             attempt = loop.create_task(
-                loop.create_connection(Echo, sock=sock, ssl=unverified_context(), server_hostname="")
+                loop.create_connection(lambda echo=echo: echo, sock=sock, ssl=unverified_context(), server_hostname="")
             )
             for _ in range(iterations):
                 await asyncio.sleep(0)
             select.select([descriptor], [], [], 0.2)  # a busy loop, so that the server's response is already there
             attempt.cancel()
             await asyncio.wait([attempt])
-            if not attempt.cancelled():
-                attempt.result()[0].abort()
+            if hasattr(echo, "transport"):  # even if it was cancelled: its TLS shutdown could outlast the loop
+                echo.transport.abort()
         loop.call_exception_handler({"message": "a bug", "exception": RuntimeError()})
 
     async with running_listener(tmp_path) as (_, port):
