@@ -45,7 +45,7 @@ async def test_empty_directory_takes_over_the_learner_id_only_if_it_owns_no_slot
         backfill_period_s=3600,
     )
     async with Node(config) as leader:
-        await until(lambda: leader.service.cluster.is_leader)
+        await until(lambda: all(ok for _, ok, _ in leader.service.cluster.readiness_checks()))
         propose = leader.service.proposer.propose
         await leader.service.members.add("n2", second.peer, second.url)
         await propose(SetPlacement(0, 2, [["n1", "n2"]] * 256) if holds_slots else SetPlacement(0))
