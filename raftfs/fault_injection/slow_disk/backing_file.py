@@ -64,7 +64,7 @@ class BackingFile:
     def __init__(self, image: Path, mountpoint: Path) -> None:
         self._queue = RequestQueue()
         self._lock = threading.Lock()
-        self._wakeup = os.eventfd(0)
+        self._wakeup, self._waker = os.pipe()
         self._buffer = memoryview(bytearray(_REQUEST_BYTES_MAX + _PAGE_BYTES))
         self._image = os.open(image, os.O_RDWR)
         self._fuse = os.open("/dev/fuse", os.O_RDWR | os.O_NONBLOCK)
@@ -78,7 +78,7 @@ class BackingFile:
         """Let another thread inspect or change the queue."""
         with self._lock:
             yield self._queue
-        os.eventfd_write(self._wakeup, 1)
+        os.write(self._waker, b"\0")
 
     def serve(self) -> None:
         """Serve requests until the file is unmounted."""
@@ -100,7 +100,7 @@ class BackingFile:
         timeout_s = min(max(next_event_s - time.monotonic(), 0), _DAY_S)
         readable, _, _ = select.select([self._fuse, self._wakeup], [], [], timeout_s)
         if self._wakeup in readable:
-            os.eventfd_read(self._wakeup)
+            os.read(self._wakeup, _PAGE_BYTES)
         if self._fuse in readable:
             with self._lock, suppress(BlockingIOError, FileNotFoundError):  # the request was withdrawn
                 self._receive()

@@ -36,7 +36,8 @@ def _evict_directories(mountpoint: str, device: str) -> None:
 
 def _evict_content(path: str) -> None:
     with open(path, "rb") as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        if sys.platform == "linux":
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 if __name__ == "__main__":
