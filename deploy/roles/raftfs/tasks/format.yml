@@ -12,7 +12,7 @@
 # Any member can become the leader, whose setting decides.
 - name: Report the effect on the data format
   ansible.builtin.debug:
-    msg: "{{ raftfs_format | int | raftfs_format_notice(raftfs_wheel_format | int, true in raftfs_switching) }}"
+    msg: "{{ raftfs_format | int | raftfs_format_notice(raftfs_wheel_format | int, raftfs_switching is any) }}"
   run_once: true
   vars:
     raftfs_switching: "{{ ansible_play_hosts | map('extract', hostvars, 'raftfs_switches_format') | list
