@@ -77,6 +77,7 @@ def test_exit_raises_nothing_in_daemon_threads(launcher: Launcher, first: str) -
         import fsspec, pickle, threading, time, warnings, raftfs
         from raftfs.client.finalizers import Finalizer
         warnings.filterwarnings("ignore", ".*was never closed")
+        warnings.filterwarnings("ignore", "unclosed transport")  # the exit may interrupt a connection attempt
         Finalizer(raftfs, lambda: time.sleep(0.5))  # runs last, and gives the threads time to fail
         fs = raftfs.connect()
         copy = pickle.loads(pickle.dumps(fs))
