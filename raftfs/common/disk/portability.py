@@ -185,9 +185,9 @@ def write_back(file: int) -> None:
 def _find_sync_file_range() -> Callable[[int, int, int, int], int]:
     import ctypes
 
-    function = ctypes.CDLL(None, use_errno=True).sync_file_range
+    function = _load_libc().sync_file_range
     function.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
-    return function
+    return cast("Callable[[int, int, int, int], int]", function)
 
 
 def prefetch_file(file: int, start: int = 0, size: int = 0) -> None:
