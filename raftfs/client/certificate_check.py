@@ -1,7 +1,8 @@
 """Checks the certificates of frontends and S3 gateways for ``raftfs doctor``, by reading their metrics.
 
 A cluster has no list of these servers, so only the client's endpoints and the nodes' ``s3_url`` are known. Either may
-be a proxy that hides the metrics, and ``s3_url`` may be unreachable from here; neither is a problem of the cluster.
+be a proxy that hides the metrics, and ``s3_url`` may be unreachable from here. Neither is a problem of the cluster,
+so a server that cannot be checked gets a note instead of a finding.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from raftfs.client.http.request import Request
@@ -29,9 +31,15 @@ _SAMPLE: Final = re.compile(  # not for the listeners of nodes, whose status has
 )
 
 
+@dataclass
+class CertificateCheck:
+    problems: list[HealthProblem] = field(default_factory=list)
+    unchecked: dict[str, str] = field(default_factory=dict)  # URL → why its metrics could not be read
+
+
 async def check_certificates(
     client: AsyncClient, diagnosis: Diagnosis, connect: Callable[[str], AsyncClient]
-) -> list[HealthProblem]:
+) -> CertificateCheck:
     """``connect`` returns a client with the same credentials for exactly one server."""
     members = {probe.url for probe in diagnosis.probes}
     reported = {finding.where for finding in diagnosis.findings}  # includes the endpoints that do not respond
@@ -42,8 +50,10 @@ async def check_certificates(
         for url in await asyncio.gather(*(_fetch_s3_url(connect, member) for member in responding)):
             if url is not None and url.startswith("https://"):
                 requests[url] = Request("GET", "/", query={"metrics": ""})
-    results = await asyncio.gather(*(_check_server(connect, url, requests[url]) for url in sorted(requests)))
-    return [problem for problems in results for problem in problems]
+    check = CertificateCheck()
+    await asyncio.gather(*(_check_server(connect, url, request, check) for url, request in requests.items()))
+    check.problems.sort(key=lambda problem: problem.where)
+    return check
 
 
 async def _fetch_s3_url(connect: Callable[[str], AsyncClient], member_url: str) -> str | None:
@@ -54,16 +64,20 @@ async def _fetch_s3_url(connect: Callable[[str], AsyncClient], member_url: str) 
     return None
 
 
-async def _check_server(connect: Callable[[str], AsyncClient], url: str, request: Request) -> list[HealthProblem]:
+async def _check_server(
+    connect: Callable[[str], AsyncClient], url: str, request: Request, check: CertificateCheck
+) -> None:
     try:
         async with connect(url) as server:
             metrics = await server._transport.send(request, read_response)
     except RaftfsError as error:
         if isinstance(error, NotTrusted) and error.is_expired:
-            return [make_expiry_problem(url, error.detail)]
-        return []
-    reports = _parse_reports(metrics.decode(errors="replace"))
-    return [problem for report in reports for problem in find_certificate_problems(url, report)]
+            check.problems.append(make_expiry_problem(url, error.detail))
+        else:
+            check.unchecked[url] = error.detail
+        return
+    for report in _parse_reports(metrics.decode(errors="replace")):
+        check.problems += find_certificate_problems(url, report)
 
 
 def _parse_reports(metrics: str) -> list[CertificateReport]:

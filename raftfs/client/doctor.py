@@ -30,8 +30,9 @@ async def diagnose(client: AsyncClient, extra: Sequence[HealthProblem] = ()) -> 
     """Diagnose the client's cluster. ``extra`` are findings from other sources to include in the result. Raises
     Unavailable or DeadlineExceeded if none of the client's endpoints responds."""
     found = await diagnose_cluster(_ClientQueries(client), extra)
-    problems = await check_certificates(client, found, partial(_connect_to, client, limits.DOCTOR_ASK_S_MAX))
-    return _add_problems(found, problems)
+    check = await check_certificates(client, found, partial(_connect_to, client, limits.DOCTOR_ASK_S_MAX))
+    found = replace(found, unchecked_certificates=tuple(sorted(check.unchecked.items())))
+    return _add_problems(found, check.problems)
 
 
 async def diagnose_with_transfers(

@@ -64,6 +64,7 @@ class Diagnosis:
     probes: tuple[MemberProbe, ...]
     usage: tuple[MemberUsage, ...] = ()
     usage_unknown: str | None = None  # why no member's disk usage is known
+    unchecked_certificates: tuple[tuple[str, str], ...] = ()  # the URL of a frontend or gateway, and the reason
 
     @property
     def witness(self) -> WitnessReport | None:
@@ -74,12 +75,15 @@ class Diagnosis:
     @property
     def notes(self) -> list[str]:
         """What only an operator can verify. A correct installation can have notes, so they are not findings."""
-        return [
+        notes = [
             f"{probe.id} cannot confirm the setting encrypted_storage=1: {probe.report.encryption_problem}. If a cloud "
             "provider, the drive or ZFS encrypts the disk, verify that there; otherwise the data is not encrypted"
             for probe in self.probes
             if probe.report is not None and probe.report.encryption_problem
         ]
+        for url, reason in self.unchecked_certificates:
+            notes.append(f"the certificates of {url} were not checked, because its metrics cannot be read: {reason}")
+        return notes
 
     def as_json(self) -> dict[str, Any]:
         members = [

@@ -110,10 +110,13 @@ def test_doctor_and_the_check_of_files_name_the_cause(tmp_path):
 def test_doctor_checks_frontends_and_gateways(tmp_path):
     servers = ("frontend", "s3")
 
-    async def find_problems():
+    async def run_doctor():
         token = cluster.token.read_text().strip()
         async with AsyncClient(cluster.url, ca=ca, token=token) as client:
-            diagnosis = await diagnose(client)
+            return await diagnose(client)
+
+    async def find_problems():
+        diagnosis = await run_doctor()
         return [(one.where, one.what) for one in diagnosis.findings if one.about == "certificate"]
 
     def install(server, **options):
@@ -135,6 +138,11 @@ def test_doctor_checks_frontends_and_gateways(tmp_path):
         for server in servers:
             install(server, end_days=2)
         wait_until("the warnings", lambda: only_reports("expires in 2.0 days"))
+        assert not asyncio.run(run_doctor()).notes
+        cluster.kill("s3")
+        (note,) = asyncio.run(run_doctor()).notes
+        assert f"the certificates of {cluster.url_of('s3')} were not checked" in note
+        cluster.start("s3")
         install("s3", end_days=-1)
         cluster.kill("s3")
         cluster.start("s3", wait=False)
