@@ -35,6 +35,9 @@ class _GatewayDispatcher(RequestDispatcher):
     async def _respond(
         self, request: Request, writer: ResponseWriter, rejection: RaftfsError | None
     ) -> tuple[Response, bytes | None]:
+        if rejection is not None:
+            request.route = self._route
+            return problem_response(rejection, write=False), None
         if _is_scrape(request):
             request.route = "metrics"
             return await self._scrape(request), None

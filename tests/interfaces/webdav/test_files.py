@@ -136,6 +136,11 @@ def test_interrupted_put_changes_nothing(drive: DavClient, folder: str, cluster:
     assert cluster.fs.read(f"{folder}/kept") == b"old"
 
 
+def test_unsupported_transfer_coding_is_not_stored(drive: DavClient, folder: str, cluster: DavCluster) -> None:
+    assert drive("PUT", f"{folder}/a", b"1\r\nx\r\n0\r\n\r\n", Transfer_Encoding="gzip, chunked").status == 400
+    assert not cluster.fs.exists(f"{folder}/a")
+
+
 def test_put_is_rejected_unless_the_body_matches_its_digest_headers(
     drive: DavClient, folder: str, cluster: DavCluster
 ) -> None:
