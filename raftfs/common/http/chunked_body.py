@@ -1,54 +1,140 @@
 """Request bodies with chunked transfer encoding, which boto3 and the AWS CLI use for every PUT over TLS.
 
-Like ``http11``, the decoder accepts only the conventional format, and leaves anything else to aiohttp.
+The decoder is as strict as aiohttp's parser. A proxy that found another end of the body would take its rest for a
+request, so only CRLF ends a line, and no whitespace may surround a size.
 """
 
 from __future__ import annotations
 
 import re
+from enum import Enum, auto
 from typing import Final
 
 from raftfs.common.http.http11 import RequestHead
 from raftfs.common.http.request import is_digits
-from raftfs.limits import PLAIN_BODY_BYTES_MAX
+from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 
-_SIZE_LINE: Final = re.compile(rb"([0-9A-Fa-f]{1,5})\r\n")
-_PARTIAL_SIZE_LINE: Final = re.compile(rb"[0-9A-Fa-f]{0,5}\r?")
-FRAMING_BYTES_MAX: Final = 2048  # allowed for chunk headers and the trailing checksum
-_CHUNKS_MAX: Final = 128  # an incomplete body is decoded again whenever more of it arrives
+# No possessive quantifiers, which match wrongly in Python 3.11.2. The grammar is unambiguous, so time stays linear.
+_TOKEN: Final = rb"[\w!#$%&'*+.^`|~-]"
+_TEXT: Final = rb"[\t -~\x80-\xff]"
+_QUOTED: Final = rb'"(?:[\t !#-\[\]-~\x80-\xff]|\\%s)*"' % _TEXT
+_EXTENSION: Final = rb";(?!\r)%s*(?:=%s*(?:%s)?)?" % (_TOKEN, _TOKEN, _QUOTED)
+_SIZE_LINE: Final = re.compile(rb"([0-9A-Fa-f]+)(?:%s)*\r\n" % _EXTENSION)
+_TRAILER_LINE: Final = re.compile(rb"(?!(?i:content-length|transfer-encoding):)%s+:%s*\r\n" % (_TOKEN, _TEXT))
+_LINE_BYTES_MAX: Final = 2 * HEADER_LINE_BYTES_MAX  # aiohttp limits the name and the value of a trailer separately
+_CHUNK_BYTES_MAX: Final = 2**64 - 1
+FRAMING_BYTES_MAX: Final = 2048  # the chunk headers and the trailing checksum of an ordinary megabyte
+
+
+def is_chunked_write(head: RequestHead) -> bool:
+    """Return True if a request has a chunked body, and needs no other special handling."""
+    headers = head.headers
+    return (
+        head.method in ("PUT", "POST", "PATCH")
+        and headers.get("Transfer-Encoding", "").lower() == "chunked"
+        and headers.get("Expect", "100-continue").lower() == "100-continue"
+        and headers.get("Connection", "keep-alive").lower() == "keep-alive"
+        and not any(name in headers for name in ("Content-Length", "Upgrade"))
+    )
 
 
 def announced_size(head: RequestHead) -> int | None:
-    """Return the size that a chunked S3 upload announces. Return None if it needs any other special handling."""
-    headers = head.headers
-    size = headers.get("X-Amz-Decoded-Content-Length", "")
-    is_plain = (
-        head.method == "PUT"
-        and is_digits(size)
-        and headers.get("Transfer-Encoding") == "chunked"
-        and headers.get("Expect", "100-continue") == "100-continue"
-        and headers.get("Connection", "keep-alive") == "keep-alive"
-        and not any(name in headers for name in ("Content-Length", "Upgrade", "TE", "Trailer"))
-    )
-    return int(size) if is_plain else None
+    """Return the size that a chunked S3 upload announces. It is a hint, and does not say where the body ends."""
+    size = head.headers.get("X-Amz-Decoded-Content-Length", "")
+    return int(size) if head.method == "PUT" and is_digits(size) and is_chunked_write(head) else None
 
 
-def decode(data: bytes, start: int, bytes_max: int = PLAIN_BODY_BYTES_MAX) -> tuple[bytes, int] | None:
-    """Return the body that begins at ``start`` and the offset after it, or None if it is incomplete. Raises ValueError
-    if it is malformed or too long, or has chunk extensions or trailers."""
-    chunks, position = list[memoryview](), start
-    while (line := _SIZE_LINE.match(data, position)) is not None:
-        end = line.end() + int(line[1], 16)
-        position = end + 2
-        if position - start > bytes_max or len(chunks) == _CHUNKS_MAX:
-            raise ValueError("the body is too long")
-        if position > len(data):
-            return None
-        if data[end:position] != b"\r\n":
-            raise ValueError("a chunk does not end with a line break")
-        if end == line.end():
-            return b"".join(chunks), position
-        chunks.append(memoryview(data)[line.end() : end])
-    if _PARTIAL_SIZE_LINE.fullmatch(data, position) is None:
-        raise ValueError("unusual chunk size")
-    return None
+class _Line(Enum):
+    SIZE = auto()
+    END_OF_CHUNK = auto()
+    TRAILER = auto()
+
+
+class ChunkedDecoder:
+    """Decodes one body as it arrives. Chunk extensions and trailers are validated and then ignored.
+
+    A malformed body sets ``error``. It never becomes complete, and yields no more data and no following request.
+    """
+
+    def __init__(self) -> None:
+        self.is_complete = False
+        self.error: str | None = None
+        self.data_bytes = 0  # decoded so far
+        self.framing_bytes = 0  # all other bytes of the body so far
+        self._pieces: list[bytes] = []  # decoded, but not yet taken
+        self._missing_bytes = 0  # of the current chunk's data
+        self._next_line = _Line.SIZE  # follows those bytes
+        self._partial_line = bytearray()
+        self._trailer_count = 0
+
+    def feed(self, data: bytes) -> bytes:
+        """Take received bytes, and return those that follow the body."""
+        position = 0
+        while position < len(data) and not self.is_complete and self.error is None:
+            if self._missing_bytes:
+                position += self._read_data(data, position)
+            else:
+                position += self._read_line(data, position)
+        if self.error is not None:
+            self._pieces.clear()  # a chunk with a wrong size contains framing
+            return b""
+        return data[position:]
+
+    def take(self) -> bytes:
+        """Remove and return the decoded data. A single piece that lay within a chunk has not been copied."""
+        data = b"".join(self._pieces)
+        self._pieces.clear()
+        return data
+
+    def _read_data(self, data: bytes, start: int) -> int:
+        piece = data[start : start + self._missing_bytes]
+        size = len(piece)
+        self._pieces.append(piece)
+        self._missing_bytes -= size
+        self.data_bytes += size
+        return size
+
+    def _read_line(self, data: bytes, start: int) -> int:
+        """Consume a line or a part of it, and return that length."""
+        line_end = data.find(b"\n", start) + 1
+        part = data[start : line_end or len(data)]
+        size = len(part)
+        self.framing_bytes += size
+        if len(self._partial_line) + size > _LINE_BYTES_MAX:
+            self.error = "a chunk header or trailer is too long"
+        elif not line_end:
+            self._partial_line += part
+        elif self._partial_line:
+            self._parse_line(bytes(self._partial_line) + part)
+            self._partial_line.clear()
+        else:
+            self._parse_line(part)
+        return size
+
+    def _parse_line(self, line: bytes) -> None:
+        if self._next_line is _Line.SIZE:
+            self._parse_size(line)
+        elif self._next_line is _Line.TRAILER:
+            self._parse_trailer(line)
+        elif line == b"\r\n":
+            self._next_line = _Line.SIZE
+        else:
+            self.error = "a chunk does not have its declared size"
+
+    def _parse_size(self, line: bytes) -> None:
+        match = _SIZE_LINE.fullmatch(line)
+        if match is None or (size := int(match[1], 16)) > _CHUNK_BYTES_MAX:
+            self.error = "a chunk header is malformed"
+            return
+        self._missing_bytes = size
+        self._next_line = _Line.END_OF_CHUNK if size else _Line.TRAILER
+
+    def _parse_trailer(self, line: bytes) -> None:
+        if line == b"\r\n":
+            self.is_complete = True
+        elif _TRAILER_LINE.fullmatch(line) is None:
+            self.error = "a trailer is malformed"
+        elif self._trailer_count == HEADERS_MAX:
+            self.error = "the body has too many trailers"
+        else:
+            self._trailer_count += 1

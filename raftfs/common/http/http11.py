@@ -21,6 +21,8 @@ from raftfs.limits import HEADERS_MAX, PLAIN_HEAD_BYTES_MAX
 _REQUEST_LINE: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/1\.1\r\n")
 _HEADER_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
 _HEADER_FIELD: Final = re.compile(r"([^:]+):[ \t]*((?:.*[!-~])?)[ \t]*\r\n")
+_FRAMING_LINE: Final = re.compile(rb"\n(?:content-length|transfer-encoding)[^\r]*", re.IGNORECASE)
+_LENGTH_LINE: Final = re.compile(rb"\ncontent-length:[ \t]*([0-9]{1,18})[ \t]*", re.IGNORECASE)
 _SPECIAL_HEADERS: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
 _SIMPLE_VALUES: Final = {"connection": "keep-alive", "expect": "100-continue"}
 _REASON_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
@@ -62,6 +64,19 @@ def parse_request_head(data: bytes) -> RequestHead | None:
     return RequestHead(
         request[1].decode(), request[2].decode(), headers, start, None if length is None else start + length, is_simple
     )
+
+
+def unparsed_request_bytes(data: bytes) -> int | None:
+    """Return the length of an unusual request, including its head, or None if there is any doubt. It only says when
+    aiohttp may return the connection, which also requires that aiohttp has accepted the request and found its end."""
+    end = data.find(b"\r\n\r\n")
+    if end < 0 or not data[:1].isalpha() or data.count(b"\n", 0, end) != data.count(b"\r\n", 0, end):
+        return None
+    lines = _FRAMING_LINE.findall(data, 0, end)
+    if not lines:
+        return end + 4
+    length = _LENGTH_LINE.fullmatch(b"".join(lines))
+    return None if length is None else end + 4 + int(length[1])
 
 
 @lru_cache(_HEADER_CACHE_SIZE)

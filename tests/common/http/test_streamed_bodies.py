@@ -79,7 +79,7 @@ async def test_body_follows_a_single_100_continue(connection: Connection) -> Non
 async def test_slow_chunked_body_follows_a_single_100_continue(connection: Connection) -> None:
     reader, writer = connection
     headers = {"Transfer_Encoding": "chunked", "X_Amz_Decoded_Content_Length": "4", "Expect": "100-continue"}
-    for _ in range(2):  # aiohttp takes over during the first request, and parses the second
+    for _ in range(2):
         writer.write(request("PUT", "/v1/files/a", None, **headers))
         assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 100 Continue\r\n\r\n"
         await asyncio.sleep(2 * PLAIN_WAIT_S_MAX)

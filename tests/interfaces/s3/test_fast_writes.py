@@ -131,7 +131,7 @@ def send_after_continue(url: str, head: bytes, body: bytes) -> http.client.HTTPR
     ("change", "status", "is_fast"),
     [
         ((b"", b""), 200, True),
-        ((b"d\r\n8", b"d;name=value\r\n8"), 200, False),
+        ((b"d\r\n8", b"d;name=value\r\n8"), 200, True),
         ((b"contents", b"Contents"), 400, False),
         ((b"d\r\n8", b"c\r\n8"), 400, False),
     ],

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import io
 import os
 import random
 import re
@@ -15,12 +17,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import boto3
 import pytest
+from boto3.s3.transfer import TransferConfig
 
 from raftfs import limits
 from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.common.net.tls import frontend_credentials
 from raftfs.common.revisions import StoreRevision
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.config import FrontendTLS
 from raftfs.errors import Pruned
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.call import S3GatewaySettings
@@ -36,6 +42,7 @@ from tests.support.clusters import SMALL_RESERVE_BYTES, run_cluster, wait_caught
 from tests.support.commands import run_recover
 from tests.support.corruption import flip_bit_in_place
 from tests.system.operations.short_log import SHORT_LOG, oldest_segment
+from tests.system.tls.invalid_certificates import valid_certificate
 
 pytestmark = requires_fast_path
 CHUNK = limits.CHUNK_BYTES
@@ -146,6 +153,38 @@ def site() -> Iterator[Site]:
         site.plain.fs.append("/bucket/appended", b"tail")
         site.locally("/bucket/small")
         yield site
+
+
+def check_downloads_after_uploads(site: Site, s3: Any) -> None:
+    data = LARGE[:2_000_000]
+
+    def is_local_after(upload: Callable[[], object]) -> bool:
+        upload()
+        before = site.node_reads()
+        assert s3.get_object(Bucket="bucket", Key="uploaded")["Body"].read() == data
+        return site.node_reads() == before
+
+    put = partial(s3.put_object, Bucket="bucket")
+    in_parts = TransferConfig(multipart_threshold=1, use_threads=False)
+    uploads = {
+        "large": partial(put, Key="uploaded", Body=data),
+        "medium": partial(put, Key="other", Body=data[:500_000]),
+        "empty": partial(put, Key="other", Body=b""),
+        "multipart": lambda: s3.upload_fileobj(io.BytesIO(data), "bucket", "uploaded", Config=in_parts),
+    }
+    for name, upload in uploads.items():
+        # A read may go to the leader for other reasons, such as a replica that lags. Each attempt repeats the upload.
+        wait_until(f"a local read after the {name} upload", partial(is_local_after, upload))
+
+
+async def test_download_is_local_after_any_upload_of_boto3_on_its_tls_connection(site: Site, tmp_path: Path) -> None:
+    files = valid_certificate(tmp_path / "ca", "gateway")
+    tls = frontend_credentials(FrontendTLS(cert=files.cert, key=files.key))
+    config = S3Config("127.0.0.1:0", tls=tls, local_replica=LocalReplica(site.cluster.data_dir("n1")))
+    async with S3Server(config, AccessKeyCache(site.plain.fs.options)) as server:
+        session = boto3.Session(site.plain.key, site.plain.secret, region_name="us-east-1")
+        with closing(session.client("s3", endpoint_url=server.url, verify=str(files.ca))) as s3:
+            await asyncio.to_thread(check_downloads_after_uploads, site, s3)
 
 
 def fields(response: bytes) -> tuple[set[bytes], bytes]:

@@ -281,9 +281,8 @@ def test_arbitrary_requests_get_identical_responses_on_both_paths(
     asyncio.run(run())
 
 
-async def test_connection_returns_to_the_fast_path_after_a_chunked_request(tmp_path: Path) -> None:
-    """pyarrow uploads with chunked encoding, and then sends its reads on the same connection."""
-    put = b"PUT /v1/files/f HTTP/1.1\r\nHost: test\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
+async def test_connection_returns_to_the_fast_path_after_an_unusual_chunked_request(tmp_path: Path) -> None:
+    put = request("PUT", "/v1/files/f", Transfer_Encoding="chunked", User_Agent="ü") + b"3\r\nabc\r\n0\r\n\r\n"
     get = request("GET", "/v1/files/f")
     async with server_pair(tmp_path) as both:
         host, port = both.fast_url.removeprefix("http://").split(":")

@@ -145,10 +145,10 @@ class AiohttpExchange:
         self.headers: CIMultiDictProxy[str] = ReadOnlyHeaders(request.headers)
         length = self.headers.get("Content-Length")
         size = int(length) if length is not None else None if request.body_exists else 0
-        self.body = RequestBody(size, self, expects_continue="Expect" in self.headers and not handler.is_body_requested)
+        self.body = RequestBody(size, self, expects_continue="Expect" in self.headers)
         self.sent_response: web.StreamResponse | None = None
         self.ticket = handler.take_ticket()
-        self._owes_continue = early_rejection.client_expects_continue(self.headers) and not handler.is_body_requested
+        self._owes_continue = early_rejection.client_expects_continue(self.headers)
 
     @property
     def _is_body_withheld(self) -> bool:
@@ -262,7 +262,6 @@ class AiohttpHandler(web.RequestHandler):
         self.current_body: StreamReader | None = None  # of the request in progress
         self.last_body: StreamReader | None = None  # of the last request that was started
         self.cancellable_task: asyncio.Task[Any] | None = None  # a read whose response has not started
-        self.is_body_requested = False  # the owner has sent any "100 Continue" that the current request expects
         self.has_bad_version = False
         """True if the current request is neither HTTP/1.0 nor HTTP/1.1."""
 
@@ -277,7 +276,6 @@ class AiohttpHandler(web.RequestHandler):
     def finish_request(self) -> None:
         """Mark the current request as finished; its body will not be read any further."""
         self.current_body = self.cancellable_task = None
-        self.is_body_requested = False
         if self._owner is not None:
             self._owner.idle_since_s = time.monotonic()
 
@@ -353,6 +351,8 @@ class AiohttpHandler(web.RequestHandler):
             return
         if self._unread_bytes is not None:
             self._unread_bytes -= len(data)
+            if self._unread_bytes < 0:  # a further request has begun
+                self._unread_bytes = None
         if self._unread_bytes is None and data.endswith(b"\r\n\r\n") and self._is_between_requests():
             self._parse_and_find_request_end(data)
         else:

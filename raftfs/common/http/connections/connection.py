@@ -1,4 +1,5 @@
-"""The server side of an HTTP connection. It serves *simple* requests: conventionally formatted, of known length.
+"""The server side of an HTTP connection. It serves *simple* requests: conventionally formatted, with a length
+or a chunked body.
 
 Every connection starts here. An unusual or malformed request, or one whose head is slow, is passed to
 ``aiohttp_server`` with all bytes received so far, and the connection comes back after the response.
@@ -22,6 +23,7 @@ from raftfs.common.http import chunked_body
 from raftfs.common.http.admission_ticket import Ticket
 from raftfs.common.http.body import RequestBody
 from raftfs.common.http.body_collector import BodyCollector
+from raftfs.common.http.chunked_body import ChunkedDecoder
 from raftfs.common.http.connections import early_rejection
 from raftfs.common.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.common.http.connections.body_discarder import BodyDiscarder
@@ -35,7 +37,13 @@ from raftfs.common.http.connections.short_read import ShortRead, switch_protocol
 from raftfs.common.http.connections.zero_copy import ZeroCopySender
 from raftfs.common.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
 from raftfs.common.http.fast_path import FastPathCall
-from raftfs.common.http.http11 import CONTINUE_RESPONSE, RequestHead, encode_response_head, parse_request_head
+from raftfs.common.http.http11 import (
+    CONTINUE_RESPONSE,
+    RequestHead,
+    encode_response_head,
+    parse_request_head,
+    unparsed_request_bytes,
+)
 from raftfs.common.http.request import ConnectionPeer, Request
 from raftfs.common.http.response import Response
 from raftfs.common.net.client_pace import ClientPace
@@ -43,7 +51,7 @@ from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.net.spool import Spool
 from raftfs.common.net.transports import close_once
 from raftfs.common.protocol import multiplexing_protocol
-from raftfs.errors import Overloaded, Unavailable
+from raftfs.errors import InvalidRequest, Overloaded, Unavailable
 from raftfs.limits import (
     PLAIN_BODY_BYTES_MAX,
     PLAIN_HEAD_BYTES_MAX,
@@ -87,6 +95,8 @@ class HttpConnection(asyncio.Protocol):
         self._queued_head: RequestHead | None = None  # of that request, while it waits for admission
         self._was_upload_queued = False  # then the next request will probably be one that has to wait, too
         self._collector: BodyCollector | None = None  # the bytes after ``_buffer``, if that body is a medium one
+        self._decoder: ChunkedDecoder | None = None  # holds that body instead of both, if it is chunked
+        self._chunked_bytes_max = 0  # that ``_decoder`` may hold
         self._incoming: IncomingBody | None = None  # the streamed body of the current request
         self._discarder: BodyDiscarder | None = None  # of the body of a request that was not admitted
         self._wait_timer: asyncio.TimerHandle | None = None  # ends the wait for the rest of a small request
@@ -212,7 +222,7 @@ class HttpConnection(asyncio.Protocol):
             data = self._incoming.feed(data)
         if self._should_close or not data:
             return
-        if self._collector is None:
+        if self._collector is None or self._decoder is not None:
             self._buffer = self._buffer + data if self._buffer else data
         else:
             self._collector.add(data)
@@ -346,7 +356,7 @@ class HttpConnection(asyncio.Protocol):
         data, head = self._buffer, self._head or parse_request_head(self._buffer)
         if head is None:
             if b"\r\n\r\n" in data or len(data) > PLAIN_HEAD_BYTES_MAX:
-                self._pass_to_aiohttp(None)
+                self._pass_to_aiohttp(unparsed_request_bytes(data))
             else:
                 self._schedule_aiohttp_fallback()
         elif (
@@ -359,8 +369,10 @@ class HttpConnection(asyncio.Protocol):
 
     def _start_admitted_request(self, head: RequestHead) -> None:
         data = self._buffer
-        if head.body_end is None and (size := chunked_body.announced_size(head)) is not None:
-            self._receive_chunked_body(head, size)
+        if self._decoder is not None:
+            self._collect_chunked_body(head, self._decoder)
+        elif head.body_end is None and chunked_body.is_chunked_write(head):
+            self._receive_chunked_body(head)
         elif not head.is_simple or head.body_end is None:
             self._pass_to_aiohttp(head.body_end)
         elif len(data) < head.body_end or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
@@ -385,29 +397,34 @@ class HttpConnection(asyncio.Protocol):
         if self._call is None:
             self.run_on_slow_path(request)
 
-    def _receive_chunked_body(self, head: RequestHead, size: int) -> None:
-        """Wait briefly for a chunked body of at least ``size`` bytes, because the fast path needs all of it."""
-        assert self._transport is not None
-        bytes_max = max(PLAIN_BODY_BYTES_MAX, size + chunked_body.FRAMING_BYTES_MAX)
-        if self._head is None and bytes_max > PLAIN_BODY_BYTES_MAX and not self._try_collect_body(head, size):
-            self._pass_to_aiohttp(None)
-            return
-        try:
-            decoded = chunked_body.decode(self._buffer, head.body_start, bytes_max)
-        except ValueError:
-            self._pass_to_aiohttp(None)
-            return
-        if decoded is not None:
-            self._start_complete_request(head, *decoded)
-        elif self._head is None:
-            if _EXPECT in head.headers:
-                self._transport.write(CONTINUE_RESPONSE)
-            self._head = head
-            self._schedule_aiohttp_fallback()
+    def _receive_chunked_body(self, head: RequestHead) -> None:
+        """Like ``_receive_body``. A body that announces no size counts as large."""
+        self._clear_partial_request()
+        self._buffer = self._buffer[head.body_start :]
+        head = head._replace(body_start=0)
+        decoder = ChunkedDecoder()
+        size = chunked_body.announced_size(head)
+        small_bytes_max = PLAIN_BODY_BYTES_MAX - chunked_body.FRAMING_BYTES_MAX
+        if size is not None and (size <= small_bytes_max or self._try_collect_body(head, size)):
+            self._chunked_bytes_max = max(size, small_bytes_max) + chunked_body.FRAMING_BYTES_MAX
+            self._decoder = decoder
+            self._collect_chunked_body(head, decoder)
+        else:
+            self._start_streamed_request(head, decoder, _EXPECT in head.headers)
+
+    def _collect_chunked_body(self, head: RequestHead, decoder: ChunkedDecoder) -> None:
+        is_new = self._head is None
+        self._buffer = decoder.feed(self._buffer)
+        fits = decoder.data_bytes <= self._chunked_bytes_max and decoder.framing_bytes <= chunked_body.FRAMING_BYTES_MAX
+        if fits and decoder.is_complete:
+            self._start_complete_request(head, decoder.take(), 0)
+        elif not fits or decoder.error is not None or self._half_closed:
+            self._start_streamed_request(head, decoder, is_new and _EXPECT in head.headers)
+        elif is_new:
+            self._wait_for_body(head, decoder)
 
     def _receive_body(self, head: RequestHead, size: int) -> None:
         """Stream a large body. Wait briefly for any other, because the fast path needs a complete request."""
-        assert self._transport is not None
         is_new = self._head is None
         if is_new:
             self._clear_partial_request()
@@ -419,10 +436,15 @@ class HttpConnection(asyncio.Protocol):
         elif len(self._buffer) >= end:
             self._start_complete_request(head, self._buffer[head.body_start : end], end)
         elif is_new:
-            if _EXPECT in head.headers:
-                self._transport.write(CONTINUE_RESPONSE)
-            loop, self._head = asyncio.get_running_loop(), head
-            self._wait_timer = loop.call_later(self._wait_s, self._start_streamed_request, head, size, False)
+            self._wait_for_body(head, size)
+
+    def _wait_for_body(self, head: RequestHead, framing: int | ChunkedDecoder) -> None:
+        assert self._transport is not None
+        if _EXPECT in head.headers:
+            self._transport.write(CONTINUE_RESPONSE)
+        self._head = head
+        loop = asyncio.get_running_loop()
+        self._wait_timer = loop.call_later(self._wait_s, self._start_streamed_request, head, framing, False)
 
     def _try_collect_body(self, head: RequestHead, size: int) -> bool:
         budget = self.server.dispatcher.collection_budget
@@ -430,22 +452,25 @@ class HttpConnection(asyncio.Protocol):
             self._collector = BodyCollector(budget, size, missing_bytes=head.body_start + size - len(self._buffer))
         return self._collector is not None
 
-    def _start_streamed_request(self, head: RequestHead, size: int, expects_continue: bool) -> None:
-        """Dispatch a write without waiting for its body."""
+    def _start_streamed_request(self, head: RequestHead, framing: int | ChunkedDecoder, expects_continue: bool) -> None:
+        """Dispatch a write without waiting for its body. ``framing`` is the body's length or its decoder."""
         assert self._transport is not None
         self._clear_partial_request()
-        incoming = self._incoming = IncomingBody(self._transport, size, has_waited=self._has_waited)
+        incoming = self._incoming = IncomingBody(self._transport, framing, has_waited=self._has_waited)
         incoming.is_withheld = expects_continue and early_rejection.client_expects_continue(head.headers)
         self._buffer, self._is_head, self._is_cancellable = incoming.feed(self._buffer[head.body_start :]), False, False
         if self._half_closed:
             incoming.cut_off()
-        body = RequestBody(size, incoming, expects_continue=expects_continue)
+        body = RequestBody(incoming.size, incoming, expects_continue=expects_continue)
         request = self.server.create_request(
             head.method, head.target, head.headers, body, self.peer, self.take_ticket()
         )
 
         async def serve() -> None:
-            await self.server.dispatcher.dispatch(request, self)
+            rejection = None
+            if incoming.framing_error is not None:
+                rejection = InvalidRequest(f"invalid HTTP/1.1 request: {incoming.framing_error}")
+            await self.server.dispatcher.dispatch(request, self, rejection)
             self._should_close |= not await incoming.try_discard_rest()
             self._incoming = None
 
@@ -511,7 +536,7 @@ class HttpConnection(asyncio.Protocol):
             raise ConnectionResetError(f"response aborted: {error}") from error
 
     def _schedule_aiohttp_fallback(self) -> None:
-        """Pass the connection to aiohttp unless the rest of the request arrives shortly."""
+        """Pass the connection to aiohttp unless the rest of the head arrives shortly."""
         if self._wait_timer is None:
             self._wait_timer = asyncio.get_running_loop().call_later(self._wait_s, self._pass_to_aiohttp, None)
 
@@ -522,6 +547,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _clear_partial_request(self) -> None:
         self._head = None
+        self._decoder = None
         if self._collector is not None:
             self._buffer = self._collector.join_to(self._buffer)
             self._collector.release()
@@ -535,7 +561,6 @@ class HttpConnection(asyncio.Protocol):
         including its head, or None if unknown."""
         assert self._transport is not None
         handler = self._aiohttp_handler = self.server.aiohttp_server.create_handler(self, request_bytes)
-        handler.is_body_requested = self._head is not None
         self._clear_partial_request()
         data, self._buffer = self._buffer, b""
         self._transport.set_protocol(handler)
@@ -580,6 +605,8 @@ class HttpConnection(asyncio.Protocol):
 
     async def send(self, response: Response, first: bytes) -> int:
         transport = self._require_transport()
+        if self._incoming is not None and self._incoming.framing_error is not None:
+            response.closes_connection = True
         self._should_close, self._is_cancellable = response.closes_connection, False
         if self._incoming is not None and self._incoming.is_withheld and early_rejection.is_rejection(response):
             self._should_close = True
