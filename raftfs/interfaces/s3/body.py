@@ -140,7 +140,7 @@ class VerifiedBody:
                 if digest is not None:
                     digest.update(piece)
                 if decoded and (decoded[-1].obj is not piece.obj or len(decoded) == _JOINED_CHUNKS_MAX):
-                    yield b"".join(decoded)
+                    yield _join(decoded)
                     decoded.clear()
                 decoded.append(piece)
             if digest is not None:
@@ -150,7 +150,7 @@ class VerifiedBody:
             if await source.read_line():
                 raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
         if decoded:
-            yield b"".join(decoded)
+            yield _join(decoded)
         await self._read_and_verify_trailer(source, previous if signed and has_trailer else None)
 
     def _verify_signature(self, signature: str, kind: str, *lines: str) -> str:
@@ -226,6 +226,14 @@ class _BufferedReader:
         piece = memoryview(self._buffer)[self._start : self._start + limit]
         self._start += len(piece)
         return piece
+
+
+def _join(views: list[memoryview]) -> bytes:
+    """Most pieces lie within one chunk, and need no copy."""
+    whole = views[0].obj
+    if len(views) == 1 and isinstance(whole, bytes) and len(whole) == len(views[0]):
+        return whole
+    return b"".join(views)
 
 
 def _parse_chunk_header(line: bytes) -> tuple[int, str]:
