@@ -287,6 +287,7 @@ async def _stream_from_memory(data: bytes) -> AsyncGenerator[bytes, None]:
         async for piece in spool.iter_slices():
             with spool.pace:
                 yield piece
+            spool.pace.record(len(piece))
 
 
 def _body_size(response: Response) -> int:

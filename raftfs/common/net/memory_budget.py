@@ -22,6 +22,10 @@ class MemoryBudget:
         self._yielding_turn = WeightedSemaphore(1)
 
     @property
+    def is_unused(self) -> bool:
+        return self._semaphore.is_unused
+
+    @property
     def free_bytes(self) -> int:
         return self._semaphore.free
 

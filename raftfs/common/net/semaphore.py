@@ -30,6 +30,10 @@ class WeightedSemaphore:
         return self.used == self._limit
 
     @property
+    def is_unused(self) -> bool:
+        return not self.used and (self._budget is None or not self._budget.is_used_by_other_workers)
+
+    @property
     def free(self) -> int:
         limit = self._limit if self._budget is None else self._budget.limit
         return max(0, limit - self.used)

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from raftfs.common.disk.spill import SPILL_POOL, SPILL_READ_POOL, SpilledBlock, spill_directory, write_blocks
 from raftfs.common.net.buffers import new_buffer
-from raftfs.common.net.client_pace import ClientPace
+from raftfs.common.net.client_pace import AveragePace
 from raftfs.common.workers import Budget, Gauge
 from raftfs.errors import Unavailable
 from raftfs.limits import (
@@ -35,6 +35,7 @@ _MEMORY: Final = Budget(Gauge.SPOOL_BYTES, SPOOL_MEMORY_BYTES_MAX)
 class _AllSpools:
     def __init__(self) -> None:
         self.memory_bytes = 0
+        self.spilled_bytes = 0  # since the process started
         self.warned_s = -math.inf
 
 
@@ -48,13 +49,13 @@ class Spool:
     ``on_spilled`` is called once, as soon as less than a block remains in memory. If the disk takes nothing, the spool
     ``is_stuck``: it keeps its bytes in memory, and its owner must stop it from growing. ``close`` it at the end.
 
-    ``step_bytes``: see ``ClientPace``. ``is_long``: many megabytes will follow, so copy them into reusable buffers,
-    which is faster than retaining the pieces.
+    ``is_long``: many megabytes will follow, so copy them into reusable buffers, which is faster than retaining the
+    pieces.
     """
 
-    def __init__(self, *, step_bytes: int = FAST_CLIENT_BYTES, is_long: bool = False) -> None:
+    def __init__(self, *, is_long: bool = False) -> None:
         self.start = self.end = 0
-        self.pace = ClientPace(self.spill, step_bytes)
+        self.pace = AveragePace(self.spill)
         self.on_spilled: Callable[[], None] | None = None
         self.is_spilling = self.is_stuck = False
         self.buffer: memoryview | None = None
@@ -174,6 +175,7 @@ class Spool:
         elif not self._is_closed:
             blocks, rest = writing.result()
             self._blocks += blocks
+            ALL_SPOOLS.spilled_bytes += len(blocks) * SLOW_CLIENT_BLOCK_BYTES
             for _ in range(self._writing_pieces):
                 self._pieces.popleft()
             self._pieces.appendleft(rest)

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from raftfs.common.net.memory_budget import MemoryBudget, Reservation
 from raftfs.common.net.spool import Spool
 from raftfs.errors import Unavailable
-from raftfs.limits import CHUNK_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, WRITE_SLICE_BYTES
+from raftfs.limits import CHUNK_BYTES, PART_BYTES_MAX, PART_BYTES_MIN, SLOW_CLIENT_S, WRITE_SLICE_BYTES
 
 
 class UploadSpool(Spool):
@@ -37,14 +37,23 @@ class UploadSpool(Spool):
     async def start_part(self, bytes_max: int = PART_BYTES_MAX) -> int:
         """Return the size of the next part. That of a fast client is large, as the disks are idle between parts."""
         self._memory.release()
-        share_bytes = self._budget.free_bytes // 2 // CHUNK_BYTES * CHUNK_BYTES
-        part_bytes = min(max(share_bytes, PART_BYTES_MIN), PART_BYTES_MAX, bytes_max)
+        part_bytes = self._choose_part_bytes(bytes_max)
         if self.pace.is_slow or not await self._try_reserve(part_bytes):
             self.spill()
             return min(bytes_max, PART_BYTES_MIN)
         self.stop_spilling()
         self.on_spilled = self._memory.release
         return part_bytes
+
+    def _choose_part_bytes(self, bytes_max: int) -> int:
+        share_bytes: float = min(self._budget.free_bytes // 2, PART_BYTES_MAX)
+        others_may_queue = not self._overcommits and not self._budget.is_unused
+        if others_may_queue and bytes_max > 2 * PART_BYTES_MIN:  # splitting a shorter rest is not worth a request
+            # Five large parts would take all memory, so only a client that has proved to fill one quickly gets one.
+            proved_bytes = self.pace.bytes_per_s * SLOW_CLIENT_S if self._durable_offset else 0
+            share_bytes = min(share_bytes, proved_bytes)
+        part_bytes = int(share_bytes) // CHUNK_BYTES * CHUNK_BYTES
+        return min(max(part_bytes, PART_BYTES_MIN), bytes_max)
 
     async def _try_reserve(self, size: int) -> bool:
         if self._overcommits and size > self._budget.free_bytes:

@@ -31,6 +31,11 @@ class Budget:
         taken = sum(max(used, reserved) for used in worker.peer_values(self._gauge))
         return max(self.total - taken, reserved)
 
+    @property
+    def is_used_by_other_workers(self) -> bool:
+        worker = current_worker()
+        return worker is not None and any(worker.peer_values(self._gauge))
+
     def report(self, used: int) -> None:
         """Publish the amount that this process uses."""
         worker = current_worker()

@@ -20,6 +20,16 @@ async def test_parts_shrink_with_the_free_memory_and_may_overcommit_it() -> None
     assert budget.free_bytes == 8 * PART_BYTES_MIN
 
 
+async def test_beside_other_uploads_only_a_client_that_has_proved_fast_gets_a_large_part() -> None:
+    budget = MemoryBudget(16 * PART_BYTES_MIN)
+    with closing(UploadSpool(budget)) as first, closing(UploadSpool(budget)) as second:
+        assert await first.start_part() == 8 * PART_BYTES_MIN
+        assert await second.start_part() == PART_BYTES_MIN
+        second.pace.record(PART_BYTES_MIN)
+        second.mark_durable(PART_BYTES_MIN)
+        assert await second.start_part() == 4 * PART_BYTES_MIN
+
+
 async def test_part_queues_until_another_upload_ends() -> None:
     budget = MemoryBudget(PART_BYTES_MIN, stall_s=600)
     with closing(UploadSpool(budget)) as second:

@@ -54,7 +54,7 @@ def test_stalled_parts_of_a_multipart_upload(endpoint: Endpoint, s3: Any, bucket
             url = signer.generate_presigned_url("upload_part", Params={**target, "PartNumber": number})
             uploads[number] = start_request(stack, "PUT", url, {}, len(data))
             uploads[number].send(data[:SENT_AT_ONCE])
-        time.sleep(1.2 * limits.SLOW_CLIENT_S)
+        time.sleep(1.2 * limits.STEADY_CLIENT_PAUSE_S_MAX)
         wait_until_spilled(spools=2 * len(uploads))
         for number, upload in uploads.items():
             upload.send(contents[number][SENT_AT_ONCE:])

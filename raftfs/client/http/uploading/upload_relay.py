@@ -27,7 +27,8 @@ from raftfs.limits import (
     SLOW_CLIENT_BLOCK_BYTES,
 )
 
-_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, gauge=Gauge.RELAYED_PART_BYTES)
+_PART_QUEUE_STALL_S: Final = 8.0  # a client that is almost slow needs 6 s for the smallest part
+_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, _PART_QUEUE_STALL_S, gauge=Gauge.RELAYED_PART_BYTES)
 
 
 class RelayedBody(SeekableBody):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable
-from contextlib import closing, nullcontext
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, closing, nullcontext
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -30,6 +30,9 @@ class UploadMemory(WeightedSemaphore):
         super().__init__(limits.UPLOADS_BYTES_MAX)
         self._links = links
         self.window = UploadWindow()
+        self.parked = WeightedSemaphore(limits.UPLOADS_PARKED_BYTES_MAX)
+        """The chunks that hold memory, but no place in the window. They wait for chunks that have a place and need
+        memory, so they must never hold all of it."""
         self._queued_for_window = 0
         # By the caller's name, and whether the chunk is spilled or needs the window: their backlog delays no others.
         self._turns = WeakValueDictionary[tuple[str, bool, bool], asyncio.Lock]()
@@ -61,6 +64,27 @@ class UploadMemory(WeightedSemaphore):
             await self._links.wait_for_bandwidth(ack_all=ack_all)
         await self._acquire_in_turn(size, ack_all=ack_all, is_spilled=True)
 
+    def try_park_chunk(self, size: int, *, ack_all: bool) -> bool:
+        """Let a chunk that is still arriving keep its memory, and give its place in the window to another one."""
+        if not self.parked.try_acquire(size):
+            return False
+        if needs_window(size, ack_all=ack_all):
+            self.window.release(size)
+        return True
+
+    async def unpark_chunk(self, size: int, *, ack_all: bool) -> None:
+        """Wait for a place in the window again, in turn with the spilled chunks. If cancelled, it stays parked."""
+        if size > limits.BUFFERED_BODY_BYTES_MAX:
+            await self._links.wait_for_bandwidth(ack_all=ack_all)
+        if needs_window(size, ack_all=ack_all):
+            async with self._turn(is_windowed=True, is_spilled=True):
+                await self.window.acquire(size)
+        self.parked.release(size)
+
+    def release_parked_chunk(self, size: int) -> None:
+        self.parked.release(size)
+        self.release(size)
+
     def release_chunk(self, size: int, *, ack_all: bool) -> None:
         self.release(size)
         if needs_window(size, ack_all=ack_all):
@@ -79,8 +103,13 @@ class UploadMemory(WeightedSemaphore):
     async def _acquire_in_turn(
         self, size: int, *, ack_all: bool, is_spilled: bool = False, is_new: bool = False
     ) -> None:
-        now = asyncio.get_running_loop().time
         is_windowed = needs_window(size, ack_all=ack_all)
+        async with self._turn(is_windowed=is_windowed, is_spilled=is_spilled, is_new=is_new):
+            await (self._acquire_with_window(size) if is_windowed else self.acquire(size))
+
+    @asynccontextmanager
+    async def _turn(self, *, is_windowed: bool, is_spilled: bool, is_new: bool = False) -> AsyncIterator[None]:
+        now = asyncio.get_running_loop().time
         name = current_caller().name
         entrance = self._entrances.setdefault(name, asyncio.Semaphore(_QUEUED_NEW_UPLOADS_MAX))
         turn = self._turns.setdefault((name, is_spilled, is_windowed), asyncio.Lock())
@@ -89,7 +118,7 @@ class UploadMemory(WeightedSemaphore):
             # While the queue advances, liveness probes tell the senders to wait, because a retry would lose its place.
             with self._links.track_wait(lambda: min(self._advanced_s + limits.UPLOAD_QUEUE_STALL_S, now())):
                 async with entrance if is_new and is_windowed else nullcontext(), turn:
-                    await (self._acquire_with_window(size) if is_windowed else self.acquire(size))
+                    yield
         finally:
             self._queued_for_window -= is_windowed
         self._advanced_s = now()
@@ -113,8 +142,18 @@ class ChunkReservation:
         self._ack_all = ack_all
         self._timeout_s = timeout_s
         self._is_held = False
+        self._is_parked = False  # implies ``_is_held``
+
+    def try_park(self) -> bool:
+        """See ``UploadMemory.parked``. The chunk must be acquired again before it is stored."""
+        if self._is_held and not self._is_parked:
+            self._is_parked = self._memory.try_park_chunk(self._size, ack_all=self._ack_all)
+        return self._is_parked
 
     async def acquire(self, *, is_spilled: bool = False) -> None:
+        if self._is_parked:
+            await self._memory.unpark_chunk(self._size, ack_all=self._ack_all)
+            self._is_parked = False
         if self._is_held:
             return
         if is_spilled:
@@ -124,9 +163,12 @@ class ChunkReservation:
         self._is_held = True
 
     def release(self) -> None:
-        if self._is_held:
-            self._is_held = False
+        if self._is_parked:
+            self._memory.release_parked_chunk(self._size)
+        elif self._is_held:
             self._memory.release_chunk(self._size, ack_all=self._ack_all)
+        self._is_held = False
+        self._is_parked = False
 
 
 class ReceivedChunk(NamedTuple):
@@ -142,16 +184,23 @@ async def receive_chunk(
     """Receive the next ``size`` bytes of a body, and acquire ``memory`` for them. The caller must release it, also
     after an error.
 
-    A fast client fills the chunk's buffer directly. A slow client's bytes wait on disk until the chunk is complete.
+    The client fills the chunk's buffer directly. After SLOW_CLIENT_S, the chunk is parked. If too many are, or if the
+    client is slow, its bytes wait on disk until the chunk is complete.
+
     The chunk is shorter if the body ends, if it ``is_overdue``, or if that disk is unusable. Raises the errors of
     ``UploadBody.fill`` (with ``keep_partial``, except IncompleteBody), Overloaded and Unavailable.
     """
-    with closing(Spool(step_bytes=limits.CHUNK_BYTES)) as spool:
+    with closing(Spool()) as spool:
 
         def should_stop() -> bool:
             return is_overdue() or (spool.is_stuck and spool.end >= limits.UNSPILLED_CHUNK_BYTES)
 
+        def make_way() -> None:
+            if not memory.try_park():
+                spool.spill()
+
         interruption = None
+        timer = None
         try:
             # Only a client that sends its first block quickly may queue for a buffer.
             await body.fill(spool, min(size, limits.SLOW_CLIENT_BLOCK_BYTES), should_stop)
@@ -160,14 +209,18 @@ async def receive_chunk(
                 spool.on_spilled = memory.release
                 if not spool.is_spilling:  # it may have started during the wait
                     spool.move_to(new_buffer(size))
+                    timer = asyncio.get_running_loop().call_later(limits.SLOW_CLIENT_S, make_way)
             await body.fill(spool, size, should_stop)
         except errors.IncompleteBody as error:
             if not keep_partial:
                 raise
             interruption = error
-        if spool.buffer is not None:
-            return ReceivedChunk(spool.buffer[: spool.end], interruption)
+        finally:
+            if timer is not None:
+                timer.cancel()
         spool.on_spilled = None
         if spool.end:
             await memory.acquire(is_spilled=spool.is_spilling)
+        if spool.buffer is not None:
+            return ReceivedChunk(spool.buffer[: spool.end], interruption)
         return ReceivedChunk(await spool.read_all(), interruption)
