@@ -76,11 +76,17 @@ def _write_directly(block: mmap.mmap, path: Path) -> int:
 
 def cpu_time_s(pids: Iterable[int]) -> float:
     """Return the user and system time that these processes have used together."""
-    ticks = 0
-    for pid in pids:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / os.sysconf("SC_CLK_TCK")
+    return sum(_cpu_time_s(Path(f"/proc/{pid}/stat")) for pid in pids)
+
+
+def main_thread_cpu_time_s(pid: int) -> float:
+    """Return the user and system time of a process's main thread, in which a node runs its event loop."""
+    return _cpu_time_s(Path(f"/proc/{pid}/task/{pid}/stat"))
+
+
+def _cpu_time_s(stat: Path) -> float:
+    fields = stat.read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def with_children(pid: int) -> list[int]:

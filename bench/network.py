@@ -1,6 +1,6 @@
-"""A simulated network of three server machines and a client, with a round-trip time and a rate limit. It needs root.
+"""Simulated networks of three server machines and their clients, on links with a rate limit. They need root.
 
-Each server machine is a network namespace that has no name, so it disappears with its processes. The client is the
+Each machine is a network namespace that has no name, so it disappears with its processes. The first client is the
 benchmark's own namespace.
 """
 
@@ -16,24 +16,60 @@ from typing import Final, NamedTuple
 
 from bench import processes, wire
 
+LINK_BYTES_PER_S: Final = 250_000_000 // 8
+"""Slow enough that the links are the limit, although all machines share two cores."""
+
+_SHAPING: Final = ("root", "tbf", "rate", f"{LINK_BYTES_PER_S * 8}bit", "burst", "256k", "latency", "20ms")
+_SHAPED_DEVICE: Final = "uplink"
 _SERVERS: Final = 3
-_LINK_BYTES_PER_S: Final = 1e9 / 8
 _DEVICE_QUEUE_PACKETS: Final = 5000
 
 
 class Host(NamedTuple):
-    """A server machine. ``pid`` is the process that keeps its namespace alive."""
+    """A machine. ``pid`` is the process that keeps its namespace alive, or None for the benchmark's own namespace."""
 
     address: str
-    pid: int
+    pid: int | None = None
 
     def command(self, program: str, *arguments: object) -> list[object]:
         """Return the command that runs a program on this machine."""
+        if self.pid is None:
+            return [program, *arguments]
         return ["nsenter", f"--net=/proc/{self.pid}/ns/net", processes.find(program), *arguments]
+
+    def sent_bytes(self) -> int:
+        """Return how many bytes one of the ``shaped_hosts`` has sent on its link."""
+        devices = Path(f"/proc/{self.pid or 'self'}/net/dev").read_text()
+        counters = devices.partition(f"{_SHAPED_DEVICE}:")[2].split()
+        return int(counters[8])  # follows the eight counters of received data
 
 
 @contextmanager
-def connected_hosts(round_trip_ms: int) -> Iterator[list[Host]]:
+def shaped_hosts() -> Iterator[tuple[list[Host], list[Host]]]:
+    """Yield the servers and as many clients. The kernel limits their links, which adds no delay and, unlike
+    ``bench.wire``, takes little CPU time from the servers."""
+    with ExitStack() as stack:
+        switch = Host("", stack.enter_context(_namespace()))
+        processes.output(switch.command("ip", "link", "add", "switch", "up", "type", "bridge"))
+        hosts = [Host("198.19.0.1")]
+        for number in range(1, 2 * _SERVERS):
+            hosts.append(Host(f"198.19.0.{number + 1}", stack.enter_context(_namespace())))
+        for number, host in enumerate(hosts):
+            _plug_in(host, switch, f"port{number}")
+        yield hosts[_SERVERS:], hosts[:_SERVERS]
+
+
+def _plug_in(host: Host, switch: Host, port: str) -> None:
+    cable = f"link add {_SHAPED_DEVICE} type veth peer name {port} netns {switch.pid}\n"
+    processes.output(host.command("ip", "-batch", "-"), stdin=cable + _configuration(_SHAPED_DEVICE, host.address))
+    processes.output(switch.command("ip", "link", "set", port, "master", "switch", "up"))
+    # A queueing discipline limits only what a device sends, so each end needs one.
+    processes.output(host.command("tc", "qdisc", "add", "dev", _SHAPED_DEVICE, *_SHAPING))
+    processes.output(switch.command("tc", "qdisc", "add", "dev", port, *_SHAPING))
+
+
+@contextmanager
+def delayed_hosts(round_trip_ms: int) -> Iterator[list[Host]]:
     """Yield the server machines. Networks with different round-trip times, of up to 255 ms, can exist together."""
     client_address, *addresses = (f"198.18.{round_trip_ms}.{number + 1}" for number in range(_SERVERS + 1))
     device = f"wire{round_trip_ms}"
@@ -74,7 +110,7 @@ def _configuration(device: str, address: str) -> str:
 @contextmanager
 def _running_wire(descriptors: dict[str, int], round_trip_s: float) -> Iterator[None]:
     devices = [f"{descriptor}={address}" for address, descriptor in descriptors.items()]
-    command = [sys.executable, "-m", wire.__name__, str(round_trip_s), str(_LINK_BYTES_PER_S), *devices]
+    command = [sys.executable, "-m", wire.__name__, str(round_trip_s), str(LINK_BYTES_PER_S), *devices]
     with subprocess.Popen(command, cwd=Path(__file__).parents[1], pass_fds=list(descriptors.values())) as process:
         try:
             yield

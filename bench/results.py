@@ -25,13 +25,15 @@ class Machine(msgspec.Struct):
 
 class Sample(msgspec.Struct, omit_defaults=True):
     """One measurement. ``cpu_ms`` is the CPU time of all servers for one request, or for one run of a program.
-    The ``busiest`` fields are the shares of single processes in it."""
+    The ``busiest`` fields are the shares of single processes in it, and ``leader_loop_ms`` is that of the leader's
+    event loop."""
 
     value: float
     p99_ms: float | None = None
     cpu_ms: float | None = None
     busiest_process_ms: float | None = None
     busiest_node_ms: float | None = None
+    leader_loop_ms: float | None = None
 
 
 class Row(msgspec.Struct, omit_defaults=True):

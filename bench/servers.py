@@ -39,7 +39,7 @@ _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 @dataclass(frozen=True)
 class Endpoint:
     """The URL of a system, and the processes whose CPU time counts as its cost. ``node_pids`` are the raftfs nodes
-    among them. ``ca`` has issued the certificate of an HTTPS URL."""
+    among them. ``ca`` has issued the certificate of an HTTPS URL. ``leader_pid`` is set if the leader is fixed."""
 
     url: str
     pids: list[int]
@@ -47,6 +47,7 @@ class Endpoint:
     secret_key: str = _SECRET_KEY
     node_pids: list[int] = field(default_factory=list)
     ca: Path | None = None
+    leader_pid: int | None = None
 
     def signer(self) -> Signer:
         return Signer(urlsplit(self.url).netloc, self.access_key, self.secret_key)
@@ -91,16 +92,16 @@ def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
 
 def minio(directory: Path, *, tls: bool = False) -> AbstractContextManager[Endpoint]:
     addresses = [f"{namespace.ADDRESS}:{_MINIO_PORT + number}" for number in range(3)]
-    ca = _issue_minio_certificate(directory) if tls else None
+    ca = issue_minio_certificate(directory, [namespace.ADDRESS]) if tls else None
     return minio_cluster(directory, addresses, [["minio"]] * 3, ca)
 
 
-def _issue_minio_certificate(home: Path) -> Path:
+def issue_minio_certificate(home: Path, hosts: list[str]) -> Path:
     """Put a certificate where MinIO looks for one, which enables TLS. Return the certificate of its CA."""
     folder = home / ".minio" / "certs"
     (folder / "CAs").mkdir(parents=True)
     ca = certificates.make_ca(home)
-    certificate = certificates.issue(home, "minio", hosts=[namespace.ADDRESS])
+    certificate = certificates.issue(home, "minio", hosts=hosts)
     shutil.copy(ca, folder / "CAs")
     shutil.copy(certificate, folder / "public.crt")
     shutil.copy(certificate.with_suffix(".key"), folder / "private.key")

@@ -62,7 +62,8 @@ class _HttpStore(Store):
         super().__init__(endpoint.pids)
         self.node_pids = endpoint.node_pids
         self.retry_delays_s: tuple[float, ...] = _RETRY_DELAYS_S
-        self._url, self._http = endpoint.url, HttpClient(endpoint.url)
+        self._url = endpoint.url
+        self._http = HttpClient(endpoint.url, endpoint.ca)
 
     def disconnect(self) -> None:
         self._http.disconnect()

@@ -51,8 +51,18 @@ def render_busiest(result: Result) -> str:
     return table(header, rows)
 
 
-def _cost_and_bound(cpu_ms: float) -> tuple[str, str]:
-    bound = quantity(float(f"{1000 / cpu_ms:.2g}"), "/s") if cpu_ms else ""
+def render_upload_ceiling(result: Result) -> str | None:
+    """Return a table of the upload rate that would fill the leader's event loop, or None if it was not measured."""
+    for name, row in result.rows.items():
+        loop_ms = row.median(RAFTFS, "leader_loop_ms")
+        if loop_ms and row.unit == "MB/s" and "upload" in name:
+            header = ["workload", "CPU", "CPU time of the leader's event loop per MB", "estimated ceiling per cluster"]
+            return table(header, [[name, result.machine.cpu, *_cost_and_bound(loop_ms, row.unit)]])
+    return None
+
+
+def _cost_and_bound(cpu_ms: float, unit: str = "/s") -> tuple[str, str]:
+    bound = quantity(float(f"{1000 / cpu_ms:.2g}"), unit) if cpu_ms else ""
     return quantity(cpu_ms, "ms"), bound
 
 

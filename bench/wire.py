@@ -2,7 +2,7 @@
 
 ``python -m bench.wire ROUND_TRIP_S BYTES_PER_S DESCRIPTOR=ADDRESS...`` runs until it is killed. It is a process of its
 own, so that the load generator cannot delay it. The devices pass TCP segments of up to 64 KiB, like a network card with
-segmentation offload; with packets of 1,500 bytes, Python could not forward 1 Gbit/s.
+segmentation offload; with packets of 1,500 bytes, Python could not fill the links.
 """
 
 from __future__ import annotations

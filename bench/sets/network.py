@@ -1,4 +1,4 @@
-"""One client's S3 requests to raftfs and MinIO, and programs on a mount, on networks with two round-trip times."""
+"""raftfs and MinIO on separate machines: how large transfers use the links, and requests at two round-trip times."""
 
 from __future__ import annotations
 
@@ -10,71 +10,62 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import uvloop
 
-from bench import mounts, network, network_servers, processes, trees
-from bench.network_servers import RaftfsCluster
+from bench import deployment, mounts, network, processes, trees
+from bench.deployment import MINIO, RaftfsCluster, Site
+from bench.link_usage import LinkUsage
 from bench.objects import ObjectFactory, StoredObject
 from bench.results import RAFTFS, Sample
 from bench.run import Run, verify
-from bench.servers import Endpoint
 from bench.stores import S3Store
 from bench.workloads import KIB, MIB, SMALL_BYTES
 
 _ROUND_TRIPS_MS: Final = (2, 20)
 _REQUESTS: Final = 11  # of each kind; their median ignores the first ones, which open and warm up connections
 _MEDIUM_BYTES: Final = 256 * KIB
-_TAR_FILES: Final = 50
-_MINIO: Final = "MinIO"
-_AT_FOLLOWER: Final = "raftfs, gateway at a follower"
+_TAR_FILES: Final = 25
 
 _Record = Callable[[str, str, float], None]
 """Takes a workload, a unit and a value."""
 
 
-class _Site(NamedTuple):
-    """The systems on one network."""
-
-    round_trip_ms: int
-    raftfs: RaftfsCluster
-    minio: Endpoint
-
-
 def measure(run: Run) -> None:
-    run.result.peers = [_MINIO]
-    run.result.versions[_MINIO] = processes.version("minio")
-    large_bytes = run.options.large_mib * MIB
-    factory = ObjectFactory(large_bytes)
+    run.result.peers = [MINIO]
+    run.result.versions[MINIO] = processes.version("minio")
+    run.result.note = f"Both systems use TLS, and {deployment.SETTINGS}."
+    factory = ObjectFactory(run.options.large_mib * MIB)
     with ExitStack() as stack:
-        sites = [_start(run, stack, round_trip_ms) for round_trip_ms in _ROUND_TRIPS_MS]
+        hosts, clients = stack.enter_context(network.shaped_hosts())
+        link_usage = LinkUsage(run, stack.enter_context(deployment.site(hosts, run.subdirectory("shaped"))), clients)
+        link_usage.prepare()
+        sites = {}
+        for round_trip_ms in _ROUND_TRIPS_MS:
+            hosts = stack.enter_context(network.delayed_hosts(round_trip_ms))
+            sites[round_trip_ms] = stack.enter_context(deployment.site(hosts, run.subdirectory(f"{round_trip_ms}ms")))
         for number in run.rounds():
-            for site in sites:
-                record = partial(_record, run, site)
-                at_leader, at_follower, _ = site.raftfs.gateways_from_leader()
-                endpoints = {RAFTFS: at_leader, _AT_FOLLOWER: at_follower, _MINIO: site.minio}
-                for position, (column, endpoint) in enumerate(endpoints.items()):
-                    os.sync()  # no system pays for writing back another one's data
-                    requests = _Requests(S3Store(endpoint), factory, partial(record, column))
-                    uvloop.run(requests.measure(f"round{number}-{position}", large_bytes))
-                    if requests.store.retries:
-                        run.result.retries[column] = run.result.retries.get(column, 0) + requests.store.retries
-                local = run.subdirectory(f"round{number}-{site.round_trip_ms}ms")
-                _measure_mount(site.raftfs, local, large_bytes, partial(record, RAFTFS))
-                verify(site.raftfs.gateways_from_leader()[0] == at_leader, "the leader changed during the round")
+            link_usage.measure(number)
+            for round_trip_ms, site in sites.items():
+                _measure_with_delay(run, site, round_trip_ms, factory, number)
 
 
-def _start(run: Run, stack: ExitStack, round_trip_ms: int) -> _Site:
-    hosts = stack.enter_context(network.connected_hosts(round_trip_ms))
-    minio = stack.enter_context(network_servers.minio(hosts, run.subdirectory(f"minio{round_trip_ms}")))
-    raftfs = RaftfsCluster(hosts, run.subdirectory(f"raftfs{round_trip_ms}"))
-    stack.enter_context(raftfs.running())
-    return _Site(round_trip_ms, raftfs, minio)
+def _measure_with_delay(run: Run, site: Site, round_trip_ms: int, factory: ObjectFactory, round_number: int) -> None:
+    def record(column: str, workload: str, unit: str, value: float) -> None:
+        run.record(f"{round_trip_ms} ms: {workload}", unit, column, Sample(value))
 
-
-def _record(run: Run, site: _Site, column: str, workload: str, unit: str, value: float) -> None:
-    run.record(f"{site.round_trip_ms} ms: {workload}", unit, column, Sample(value))
+    # Large transfers take most of the time, and with a short delay they would repeat those of LinkUsage.
+    with_large = round_trip_ms == max(_ROUND_TRIPS_MS)
+    large_bytes = max(run.options.large_mib // 2, 1) * MIB
+    for position, (column, endpoint) in enumerate(site.columns(round_number).items()):
+        os.sync()  # no system pays for writing back another one's data
+        requests = _Requests(S3Store(endpoint), factory, partial(record, column))
+        uvloop.run(requests.measure(f"round{round_number}-{position}", large_bytes if with_large else None))
+        if requests.store.retries:
+            run.result.retries[column] = run.result.retries.get(column, 0) + requests.store.retries
+    local = run.subdirectory(f"round{round_number}-{round_trip_ms}ms")
+    _measure_mount(site.raftfs, local, large_bytes, partial(record, RAFTFS))
 
 
 class _Requests:
@@ -85,13 +76,14 @@ class _Requests:
         self._factory = factory
         self._record = record
 
-    async def measure(self, directory: str, large_bytes: int) -> None:
+    async def measure(self, directory: str, large_bytes: int | None) -> None:
         try:
             await self._measure_small(directory)
             medium = [self._factory.new(directory, _MEDIUM_BYTES) for _ in range(_REQUESTS)]
             await self._record_latency("Put 256 KiB", self._put, medium)
             await self._get(medium[-1])
-            await self._measure_large(self._factory.new(directory, large_bytes))
+            if large_bytes is not None:
+                await self._measure_large(self._factory.new(directory, large_bytes))
         finally:
             self.store.disconnect()
 

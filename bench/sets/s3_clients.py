@@ -12,21 +12,25 @@ import boto3
 from botocore.exceptions import ClientError
 
 from bench import processes, servers, trees
-from bench.machine import cpu_time_s
+from bench.machine import cpu_time_s, main_thread_cpu_time_s
 from bench.results import RAFTFS, Sample
 from bench.run import Run, verify
 from bench.s3_programs import S3Programs
 from bench.signing import BUCKET
 from bench.stores import PAGE_KEYS
 from bench.workloads import KIB, MIB
-from raftfs.testing import LocalCluster
 
 _MINIO: Final = "MinIO"
 _WARM_UP_PUTS: Final = 30
 _RECURSIVE_LISTINGS: Final = 5
 
 
-def measure(run: Run, *, secure: bool = False) -> None:
+def measure(run: Run) -> None:
+    with servers.minio(run.subdirectory("minio")) as minio, servers.raftfs_s3(run.directory / "raftfs") as raftfs:
+        compare(run, {RAFTFS: raftfs, _MINIO: minio})
+
+
+def compare(run: Run, endpoints: dict[str, servers.Endpoint], *, as_user: bool = False) -> None:
     run.result.peers = [_MINIO]
     run.result.versions |= {
         _MINIO: processes.version("minio"),
@@ -34,28 +38,24 @@ def measure(run: Run, *, secure: bool = False) -> None:
         "mc": processes.version("mc"),
         "boto3": boto3.__version__,
     }
-    with (
-        servers.minio(run.subdirectory("minio"), tls=secure) as minio,
-        LocalCluster(nodes=3, dir=run.directory / "raftfs", s3=True, tls=secure, auth=secure) as cluster,
-    ):
-        systems = {}
-        for name, endpoint in {RAFTFS: servers.raftfs_endpoint(cluster), _MINIO: minio}.items():
-            programs = S3Programs(endpoint, run.subdirectory(f"{name}-user"))
-            systems[name] = programs.as_new_user() if secure else programs
-            for number in range(_WARM_UP_PUTS):
-                systems[name].s3.put_object(Bucket=BUCKET, Key=f"warm/{number}", Body=os.urandom(100))
-        for number in run.rounds():
-            content = _Content(run, f"round{number}")
-            turns = [_Workloads(run, name, programs, content) for name, programs in systems.items()]
-            if number % 2:  # the second system may be slowed by the background work of the first
-                turns.reverse()
-            for step in _STEPS:
-                for turn in turns:
-                    step(turn)
+    systems = {}
+    for name, endpoint in endpoints.items():
+        programs = S3Programs(endpoint, run.subdirectory(f"{name}-user"))
+        systems[name] = programs.as_new_user() if as_user else programs
+        for number in range(_WARM_UP_PUTS):
+            systems[name].s3.put_object(Bucket=BUCKET, Key=f"warm/{number}", Body=os.urandom(100))
+    for number in run.rounds():
+        content = _Content(run, f"round{number}")
+        turns = [_Workloads(run, name, programs, content) for name, programs in systems.items()]
+        if number % 2:  # a system may be slowed by the background work of the previous one
+            turns.reverse()
+        for step in _STEPS:
+            for turn in turns:
+                step(turn)
 
 
 class _Content:
-    """The data that both systems store in one round. All of it is new, so that nothing is deduplicated."""
+    """The data that all systems store in one round. All of it is new, so that nothing is deduplicated."""
 
     def __init__(self, run: Run, name: str) -> None:
         directory = run.subdirectory(name)
@@ -192,13 +192,18 @@ class _Workloads:
     def _timed(self, workload: str, unit: str, amount: float) -> Iterator[None]:
         """Record the rate of a block that handles ``amount`` files, requests or MB, and the CPU time for each."""
         pids = self._programs.endpoint.pids
+        leader = self._programs.endpoint.leader_pid
         os.sync()
+        loop_before_s = main_thread_cpu_time_s(leader) if leader else 0.0
         cpu_before_s = cpu_time_s(pids)
         started = time.perf_counter()
         yield
         rate = amount / (time.perf_counter() - started)
         cpu_ms = (cpu_time_s(pids) - cpu_before_s) * 1000 / amount
-        self._run.record(workload, unit, self._system, Sample(rate, cpu_ms=cpu_ms))
+        sample = Sample(rate, cpu_ms=cpu_ms)
+        if leader:
+            sample.leader_loop_ms = (main_thread_cpu_time_s(leader) - loop_before_s) * 1000 / amount
+        self._run.record(workload, unit, self._system, sample)
 
 
 _STEPS: Final = (

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import argparse
 import math
+import os
 import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+import yaml
 
 from bench import chart, machine, results, tables, workloads
 from bench.disk_saturation import Attempts
@@ -16,6 +20,7 @@ from bench.objects import ObjectFactory, Payload
 from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
 from bench.stores import PAGE_KEYS, StatusError, Store
+from tests.support.repository import ROOT
 
 MACHINE = Machine("2026-01-01", "a CPU", 2, 8, "6.1", "3.11.2", 0.5, 0.0)
 OPTIONS = argparse.Namespace(rounds=2, seconds=0.002, clients=2, objects=20, large_mib=1)
@@ -133,6 +138,36 @@ def test_busiest_processes_bound_the_request_rate() -> None:
     rows = {"Get": Row("/s", {"raftfs": [Sample(1.0, busiest_process_ms=0.3, busiest_node_ms=0.05)]})}
     lines = tables.render_busiest(Result("s3", "", MACHINE, rows=rows)).splitlines()
     assert lines[2] == "| Get | 0.30 ms | 3,300/s | 0.050 ms | 20,000/s |"
+
+
+def test_upload_ceiling_comes_from_the_loop_of_the_default_deployment() -> None:
+    def measured(unit: str, loop_ms: float) -> Row:
+        default = Sample(1.0, cpu_ms=30.0, leader_loop_ms=loop_ms)
+        return Row(unit, {"with local reads": [Sample(1.0, leader_loop_ms=1.0)], "raftfs": [default]})
+
+    result = Result("s3_clients_tls", "", MACHINE)
+    result.rows = {"tree upload": measured("files/s", 2.0), "download": measured("MB/s", 3.0)}
+    assert tables.render_upload_ceiling(result) is None
+    result.rows["upload"] = measured("MB/s", 7.0)
+    assert tables.render_upload_ceiling(result).splitlines()[2:] == ["| upload | a CPU | 7.00 ms | 140 MB/s |"]
+
+
+def test_cpu_time_of_the_main_thread_excludes_other_threads() -> None:
+    def work() -> None:
+        while time.thread_time() < 0.1:
+            pass
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(work).result()
+    assert 0 < machine.main_thread_cpu_time_s(os.getpid()) < machine.cpu_time_s([os.getpid()]) - 0.05
+
+
+def test_playbooks_have_the_defaults_that_the_benchmark_claims() -> None:
+    """If this fails, change bench/deployment.py too."""
+    defaults = yaml.safe_load((ROOT / "deploy/roles/raftfs/defaults/main.yml").read_text())
+    assert defaults["raftfs_s3_local_reads"] is False
+    assert defaults["raftfs_s3_workers"] == 0
+    assert defaults["raftfs_s3_options"] == []
 
 
 def test_workers_count_as_processes_of_their_server() -> None:
