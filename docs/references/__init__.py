@@ -88,6 +88,7 @@ PARTS: dict[str, Callable[[], str]] = {
     **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
     "summary of results": performance.render_summary,
     "busiest processes": performance.render_busiest,
+    "upload ceiling": performance.render_upload_ceiling,
     "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,
     "machines at scale": performance.render_machines_at_scale,

@@ -24,10 +24,13 @@ _SUMMARY_WORKLOADS = {
     "Sequential write on a mount": ("mount", "Sequential write of 320 MiB", "GlusterFS"),
     "Upload of a tree with rclone and TLS": ("s3_clients_tls", "`rclone copy`, upload", "MinIO"),
     "Upload of 64 MiB with boto3 and TLS": ("s3_clients_tls", "boto3: multipart upload of 64 MiB", "MinIO"),
-    "Upload of 64 MiB over 1 Gbit/s": ("network", "2 ms: Put 64 MiB", "MinIO"),
+    "Upload of 64 MiB with TLS over 250 Mbit/s": ("network", "mc: single put of 64 MiB", "MinIO"),
+    "Three downloads with TLS over 250 Mbit/s each": ("network", "Three clients get 64 MiB each", "MinIO"),
     "Random writes with fsync on a mount": ("mount", "Random 4 KiB writes with fsync", "GlusterFS"),
 }
 """Label → set, row and the system that it is compared with."""
+_SETS_WITH_LOCAL_READS = ("s3_clients", "s3", "programs", "memory", "slow_clients", "keys", "overload", "recovery")
+"""They use the S3 gateway of LocalCluster."""
 
 
 def render_summary() -> str:
@@ -47,7 +50,14 @@ def render_set(name: str) -> str:
     if (result := results.load(RESULTS, name)) is None:
         return f"No results are published for this set. To measure it, run `make bench BENCH={name}`."
     image = "![Bar chart of the S3 throughput in the following table](performance/s3.svg)\n\n" if name == "s3" else ""
-    return image + tables.render(result)
+    gateway = " The S3 gateway uses local reads." if name in _SETS_WITH_LOCAL_READS else ""
+    return image + tables.render(result) + gateway
+
+
+def render_upload_ceiling() -> str:
+    result = results.load(RESULTS, "s3_clients_tls")
+    table = tables.render_upload_ceiling(result) if result else None
+    return table or "No results are published."
 
 
 def render_busiest() -> str:
