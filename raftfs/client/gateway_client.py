@@ -131,6 +131,7 @@ class GatewayClient(AsyncClient):
         leader_reads=True,
         always_multiplexes=True,
         is_unattended=True,
+        prefers_local_member=True,
         transfers_max=limits.HTTP_CONNECTIONS_MAX,
         read_buffer_bytes=limits.ANSWER_HELD_BYTES_MAX // 2,
     )

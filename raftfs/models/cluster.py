@@ -318,6 +318,12 @@ class MemberAddress(_Response):
 class LeaderStatus(_Response):
     """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
     meaning as in ``ClusterStatus``.
+
+    Gateways and frontends find the member on their machine by three fields, which a forwarded response omits:
+
+    - ``is_local``: the request came from the node's own address, or from loopback.
+    - ``kernel_id``: the same for all containers on the node's machine, or null if it is unknown.
+    - ``serves_downloads``: the node is ready, is one of several voters, and is not the witness.
     """
 
     cluster_id: str
@@ -326,6 +332,9 @@ class LeaderStatus(_Response):
     node: str
     members: list[MemberAddress]
     identity: str | None = None
+    is_local: bool = False
+    kernel_id: str | None = None
+    serves_downloads: bool = False
 
 
 class NewLeader(_Response):

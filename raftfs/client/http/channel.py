@@ -50,11 +50,13 @@ class Profile:
     - ``always_multiplexes``: all small requests travel in frames. Otherwise, a client that sends few requests, or
       reaches the cluster through a proxy, uses plain HTTP.
     - ``is_unattended``: a call waits for a server until its deadline; see ``first_contact``.
+    - ``prefers_local_member``: for long downloads; see ``download_routing``.
     """
 
     leader_reads: bool = False
     always_multiplexes: bool = False
     is_unattended: bool = False
+    prefers_local_member: bool = False
     transfers_max: int = limits.CLIENT_CONNECTIONS_MAX  # large uploads of one caller, and as many downloads
     read_buffer_bytes: int = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
 

@@ -19,6 +19,7 @@ from multidict import istr
 from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.connection_limit import ConnectionLimiter
+from raftfs.client.http.download_routing import send_download
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.read_holds import ReadHolds
 from raftfs.client.http.request import Request
@@ -229,7 +230,7 @@ class Download:
         request = Request(
             "GET", pinned.target, _PARTIAL_CONTENT, query=query, headers=headers, timeout_s=self._timeout_s
         )
-        return await self._transport.send(request, check)
+        return await send_download(self._transport, request, check)
 
     async def aclose(self) -> None:
         self._disconnect()
@@ -313,7 +314,7 @@ async def open_download_with_entry(
             download.pinned = replace(download.pinned, query={}, revision=entry.at)
         return entry, download
 
-    return await transport.send(request, consume)
+    return await send_download(transport, request, consume)
 
 
 def _download_from_response(transport: Transport, request: Request, response: NodeResponse, url: str) -> Download:

@@ -32,7 +32,8 @@ _TARGET_WITH_PATH: Final = re.compile(r"/v1/(?:files|dirs|history|history-polici
 class Request:
     """A client request. ``target`` is the encoded path, relative to the endpoint.
 
-    - ``ok_statuses``: the expected statuses; empty means the defaults for the method.
+    - ``ok_statuses``: the expected statuses; empty means the defaults for the method. With 0, a download that no frame
+      holds is not repeated over HTTP.
     - ``is_transfer``: unless ``timeout_s`` is set, the request may run for as long as it makes progress.
     - ``is_held``: the server delays its response, so the caller has one of ``Transport.held_request_permits``.
     - ``is_probe``: a readiness probe, which must not wait for the connections of other requests.

@@ -172,6 +172,14 @@ class Transport:
             return self._send(request, consume)
         return self._observer.observe_call(request, consume, self._send)
 
+    async def send_once(self, member_url: str, request: Request, consume: Consumer[T]) -> T:
+        """Send a read to one member over HTTP, without affecting the route of other requests. Raises AttemptFailure."""
+        credentials = self.credentials.current()
+        request = _limit_to_public_paths(request, credentials)
+        deadline = self._start_deadline(request, asyncio.get_running_loop().time())
+        exchange = _Exchange(request, self._build_headers(request), member_url, deadline, consume)
+        return await self._attempt_over_http(exchange, {**exchange.headers, **credentials.headers_for(member_url)})
+
     async def fetch_without_session(self, request: Request, waiting: Request | None = None) -> bytes:
         """Send one of the keeper's requests, and give up as early as the request that is ``waiting`` for it would. It
         bypasses the limiters and the observer, which may wait for requests that in turn wait for the keeper."""
@@ -179,8 +187,7 @@ class Transport:
 
     async def _send(self, request: Request, consume: Consumer[T], waiting: Request | None = None) -> T:
         credentials = self.credentials.current()
-        if credentials.is_public:
-            request = replace(request, query={**request.query, "public": "true"})
+        request = _limit_to_public_paths(request, credentials)
         loop = asyncio.get_running_loop()
         failover = self.channel.failover
         deadline = self._start_deadline(request, loop.time())
@@ -357,7 +364,7 @@ class Transport:
         finally:
             if pending is None:
                 limiter.release()
-        if response is None:
+        if response is None or (response.status == 0 and not request.expects_status(0)):
             return await self._attempt_over_http(exchange, headers)
         try:
             result = await self._handle_response(exchange, response)
@@ -440,7 +447,7 @@ class Transport:
             return None
         headers, encoded = self._default_headers(credentials, connection.node, mutation=False)
         if byte_range is not None:
-            if _exceeds_frame(byte_range):
+            if exceeds_frame(byte_range):
                 return None
             encoded = encode_headers([*headers.items(), ("Range", byte_range)])
         return PendingRequest(connection, method, target, encoded, on_response)
@@ -461,7 +468,7 @@ class Transport:
 
     def _leader_connection(self, credentials: Credentials) -> MultiplexedConnection | None:
         leader = self._router.cached_leader_url
-        # Only ``send`` adds the parameter that limits a request to public paths.
+        # Such a frame lacks the parameter that limits a request to public paths.
         if leader is None or credentials.is_public or not credentials.may_send_to(leader):
             return None
         connection = self.channel.multiplexed_connection(leader)
@@ -632,6 +639,13 @@ class Transport:
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
 
+def _limit_to_public_paths(request: Request, credentials: Credentials) -> Request:
+    """An anonymous caller must not get the permissions of the gateway that sends its request."""
+    if credentials.is_public:
+        return replace(request, query={**request.query, "public": "true"})
+    return request
+
+
 def _delay_before_retry_s(request: Request, retries: RetryState, last: AttemptFailure, deadline: CallDeadline) -> float:
     """Return how long to wait before the next attempt. Raises the call's final error if there must be none."""
     delay_s = retries.next_delay_s()
@@ -651,7 +665,7 @@ def _framed_write(request: Request, connection: MultiplexedConnection | None) ->
     return write if write.query() == request.query else None
 
 
-def _exceeds_frame(byte_range: str) -> bool:
+def exceeds_frame(byte_range: str) -> bool:
     """Return True if a Range header asks for more than any frame holds. A range from the start does not count, because
     downloaders request it before they know whether the file is small."""
     match = _INNER_RANGE.fullmatch(byte_range)
@@ -664,7 +678,7 @@ def _multiplexable_body(request: Request) -> bytes | None:
     if request.upload is not None or request.delivery is Delivery.ENDPOINT:
         return None
     if body is None:
-        return None if _exceeds_frame(request.headers.get("Range", "")) else b""
+        return None if exceeds_frame(request.headers.get("Range", "")) else b""
     return body.data if isinstance(body, BytesBody) and len(body.data) <= limits.FRAMED_BODY_BYTES_MAX else None
 
 

@@ -32,7 +32,7 @@ from raftfs.common.net.file_parts import LocalPart, SocketPart
 from raftfs.common.net.semaphore import WeightedSemaphore
 from raftfs.common.net.spool import Spool
 from raftfs.common.paths import ROOT, normalize
-from raftfs.common.protocol.headers import GRANTS_DIGEST, TRANSFERRING
+from raftfs.common.protocol.headers import GRANTS_DIGEST, LONG_BODY, TRANSFERRING
 from raftfs.common.protocol.misses import miss_of
 from raftfs.common.protocol.routes import ROUTES
 from raftfs.common.thread_pool import to_thread
@@ -211,7 +211,7 @@ class RequestDispatcher:
                 return response, response.body
             if not (writer.can_stream or self.try_reserve_memory(request, _body_size(response))):
                 await response.body.aclose()
-                return Response(status=0), b""
+                return retry_over_http(request, _body_size(response)), b""
             return response, await _read_first_piece_by_deadline(request, response, whole=not writer.can_stream)
         except RaftfsError as error:
             response = error_response(request, error)
@@ -288,6 +288,13 @@ async def _stream_from_memory(data: bytes) -> AsyncGenerator[bytes, None]:
             with spool.pace:
                 yield piece
             spool.pace.record(len(piece))
+
+
+def retry_over_http(request: Request, size: int) -> Response:
+    """Return the response to a framed request for ``size`` bytes that its frame cannot hold."""
+    if request.route == "files" and size > FRAMED_BODY_BYTES_MAX:
+        return Response(status=0, headers={LONG_BODY: "true"})
+    return Response(status=0)
 
 
 def _body_size(response: Response) -> int:

@@ -49,6 +49,7 @@ class ConnectionPeer(NamedTuple):
     address: str = ""
     certificate: Mapping[str, Any] | None = None  # as returned by ``SSLSocket.getpeercert``
     supports_zero_copy: bool = False  # the kernel may copy to this connection from files and other sockets
+    server_address: str = ""  # the IP address to which it has connected
 
 
 class QueryParameters:

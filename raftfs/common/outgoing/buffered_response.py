@@ -8,6 +8,7 @@ from typing import Final, Self
 from multidict import CIMultiDict
 from yarl import URL
 
+from raftfs.common.protocol.headers import LONG_BODY
 from raftfs.common.protocol.multiplexing_protocol import FramedResponse
 
 _HEADER_FIELD: Final = re.compile(r"\r\n([^:\r]+): ([^\r]*)")
@@ -34,8 +35,11 @@ class BufferedResponse:
 
     @classmethod
     def from_frame(cls, node: str, method: str, target: str, frame: FramedResponse) -> Self | None:
-        """Convert a framed response. Return None if it has status 0, meaning that it did not fit into a frame."""
-        return cls(node, method, target, frame) if frame.status else None
+        """Convert a framed response. Return None if it has status 0, meaning that it did not fit into a frame.
+        With ``LONG_BODY``, that status is returned, so that the sender can choose another node for the download."""
+        if frame.status or LONG_BODY in dict(frame.headers):
+            return cls(node, method, target, frame)
+        return None
 
     @property
     def host(self) -> str:

@@ -244,8 +244,8 @@ class MultiplexedConnection:
         key: str = "",
         write: FramedWrite | None = None,
     ) -> BufferedResponse | None:
-        """Send a request and return its response, or None if either does not fit into a frame. Raises
-        aiohttp.ClientConnectionError, or TimeoutError at the ``deadline``."""
+        """Send a request and return its response, or None if either does not fit into a frame (but see
+        ``BufferedResponse.from_frame``). Raises aiohttp.ClientConnectionError, or TimeoutError at the ``deadline``."""
         try:
             lines, sent_s = encode_headers([(str(name), value) for name, value in headers.items()]), self._clock()
         except UnicodeEncodeError:  # a header is not valid UTF-8

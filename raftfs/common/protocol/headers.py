@@ -76,6 +76,9 @@ EXACT_COPY: Final = "Raftfs-Exact-Copy"
 SPARES_SETTINGS: Final = "Raftfs-Spares-Settings"
 """Rejects a transaction that removes a directory with settings of its own. Not part of the public API."""
 
+LONG_BODY: Final = "Raftfs-Long-Body"
+"""With the status 0 of a frame: no frame holds this file content, however fast the link. Not part of the public API."""
+
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers
 CHECKS_ACTIONS: Final = "Raftfs-Checks-Actions"
 """Sent with a request for an S3 secret or for token hashes by clients that know grants with actions."""

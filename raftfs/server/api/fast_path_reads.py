@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from raftfs import limits
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http.conditions import parse_range
-from raftfs.common.http.dispatcher import error_response
+from raftfs.common.http.dispatcher import error_response, retry_over_http
 from raftfs.common.http.fast_path import FastPathCall, return_or_raise
 from raftfs.common.http.http11 import encode_response
 from raftfs.common.http.response import Response
@@ -26,7 +26,7 @@ from raftfs.common.protocol.misses import with_miss
 from raftfs.common.revisions import StoreRevision
 from raftfs.errors import IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.server.api.files.mount_lookup import mount_lookup_response
-from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
+from raftfs.server.api.files.reading import file_response, head_response, may_exceed_frame, size_exceeding_frame
 from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
 from raftfs.server.service.files.reads import framed_entry
 from raftfs.server.service.options import ReadInfo, ReadOptions
@@ -100,8 +100,8 @@ class FastPathReads:
         with suppress(NotCached), reader.transaction():
             while pending:
                 call, _ = pending[0]
-                if if_cached(exceeds_frame, call.request, call.request.path, reader):
-                    call.fall_back_to_slow_path(partial(return_or_raise, Response(status=0)))
+                if size := if_cached(size_exceeding_frame, call.request, call.request.path, reader):
+                    call.fall_back_to_slow_path(partial(return_or_raise, retry_over_http(call.request, size)))
                     pending.popleft()
                 else:
                     remaining.append(pending.popleft())

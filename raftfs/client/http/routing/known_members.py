@@ -19,6 +19,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.client.options import Options
 from raftfs.common.net.addresses import in_the_clear
+from raftfs.common.outgoing.local_member import LocalMember
 from raftfs.models import LeaderStatus
 
 
@@ -43,6 +44,7 @@ class KnownMembers:
         self._confirmed: tuple[str, ...] = ()  # the URLs, other than endpoints, at which a member has responded
         self._retired: frozenset[str] = frozenset()  # the endpoints whose member has been removed or has moved
         self.leader_url: str | None = None  # set only if the leader itself has responded there
+        self.local_member = LocalMember(self.endpoints)
         self.urls = self.endpoints
         """Where requests may go, in order of preference."""
         self.fallback: str | None = None
@@ -51,6 +53,10 @@ class KnownMembers:
     @property
     def urls_to_query(self) -> list[str]:
         return list(dict.fromkeys([*self.endpoints, *self._members]))
+
+    @property
+    def local_member_url(self) -> str | None:
+        return self.local_member.url(self._term)
 
     def is_unchanged(self, status: LeaderStatus | None) -> bool:
         """Return True if ``status``, the response at ``leader_url``, shows the same leader and members."""
@@ -62,7 +68,13 @@ class KnownMembers:
         """Learn from the responses, by URL, to a query of all ``urls_to_query``."""
         self._follow_endpoints_to_their_cluster(statuses)
         trusted = {url: status for url, status in statuses.items() if self._is_trusted(url, status)}
+        queried = self.urls_to_query
         self._update_members(trusted)
+        for url in queried:
+            if url in trusted and url in self.urls_to_query and trusted[url].node in self._members.values():
+                self.local_member.observe(url, trusted[url])
+            else:
+                self.local_member.forget(url)
         # A member that does not respond stays confirmed: it may only be overloaded.
         self._confirmed = tuple(
             url

@@ -193,11 +193,11 @@ class HttpConnection(asyncio.Protocol):
         if not self.server.try_register(self):
             self.server.excess_connections.reject(self._transport)
             return
-        name = transport.get_extra_info("peername")
-        address = str(name[0]) if isinstance(name, tuple | list) else ""
+        address = _ip_address(transport.get_extra_info("peername"))
+        server_address = _ip_address(transport.get_extra_info("sockname"))
         # Zero-copy is impossible with TLS, because this process has to encrypt the bytes.
         zero_copy = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
-        self.peer = ConnectionPeer(address, transport.get_extra_info("peercert"), zero_copy)
+        self.peer = ConnectionPeer(address, transport.get_extra_info("peercert"), zero_copy, server_address)
         if self.server.admission.are_uploads_queued:
             self._shorten_next_read()
 
@@ -690,3 +690,7 @@ class HttpConnection(asyncio.Protocol):
             except TimeoutError:
                 raise slow_client_error() from None
         self._require_transport()
+
+
+def _ip_address(socket_name: object) -> str:
+    return str(socket_name[0]) if isinstance(socket_name, tuple | list) else ""

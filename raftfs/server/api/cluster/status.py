@@ -7,6 +7,7 @@ from typing import Final
 from raftfs import models
 from raftfs.common.http import HttpMetrics, Request, Response, header_names, json_response
 from raftfs.common.http.response import health_response
+from raftfs.common.net.machine import is_local_connection, kernel_id
 from raftfs.common.outgoing.liveness import LivenessProber
 from raftfs.common.paths import ROOT
 from raftfs.server.api.cluster.metrics import NodeMetrics
@@ -71,6 +72,10 @@ class ClusterRoutes(RouteGroup):
             "node": cluster.node_id,
             "members": cluster.members,
         }
+        if request.hop_count() == 0:  # otherwise the sender would take its frontend for this node
+            body["is_local"] = is_local_connection(request.peer.address, request.peer.server_address)
+            body["kernel_id"] = kernel_id()
+            body["serves_downloads"] = cluster.serves_downloads
         return json_response(body)
 
     @operation(

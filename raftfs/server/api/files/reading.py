@@ -14,6 +14,7 @@ from raftfs import errors, models
 from raftfs.common.disk.cached_reads import NotCached, if_cached, when_cached
 from raftfs.common.http import Request, Response, header_names, json_response, problem_response
 from raftfs.common.http.conditions import if_range_matches, parse_range
+from raftfs.common.http.dispatcher import retry_over_http
 from raftfs.common.http.request import QueryParameters
 from raftfs.common.net.file_parts import LocalPart
 from raftfs.common.paths import ROOT, normalize
@@ -150,9 +151,9 @@ class ReadRoutes(RouteGroup):
         if (version_id := _parse_version_id(request.query)) is not None:
             return file_response(await self.service.files.open_version(path, version_id, read), request)
         with suppress(NotCached):  # then the sender learns it after the lookup, which has a deadline
-            if has_role("get", path) and if_cached(exceeds_frame, request, path, self.service.reader):
+            if has_role("get", path) and (size := if_cached(size_exceeding_frame, request, path, self.service.reader)):
                 require_role("get", path)  # records that permissions were checked
-                return Response(status=0)
+                return retry_over_http(request, size)
         return file_response(await self.service.files.open(path, read), request)
 
     @operation(
@@ -413,7 +414,7 @@ async def respond_with_export(service: Service, page: state.ExportPage, info: Re
 
 
 def may_exceed_frame(request: Request) -> bool:
-    """Return False if the request alone shows that ``exceeds_frame`` is False, whatever the size of the file."""
+    """Return False if the request alone shows that the response fits into its frame, whatever the file's size."""
     if request.frame_bytes_max is None or request.is_head:
         return False
     try:
@@ -423,16 +424,17 @@ def may_exceed_frame(request: Request) -> bool:
     return part is None or part[1] - part[0] > request.frame_bytes_max
 
 
-def exceeds_frame(request: Request, path: str, reader: Reader) -> bool:
-    """Return True if a GET on a multiplexed connection asks for more than its frame holds, so that the sender has to
+def size_exceeding_frame(request: Request, path: str, reader: Reader) -> int | None:
+    """Return the size that a GET on a multiplexed connection asks for, if it exceeds the frame. The sender has to
     retry over HTTP. Call it before the read barrier, or the read would wait for two. An outdated state does no harm."""
     if request.frame_bytes_max is None or not may_exceed_frame(request):
-        return False
+        return None
     with suppress(errors.RaftfsError):  # the read itself reports it
         if (stat := reader.run_query(stat_path, path)) is not None:
             start, stop = parse_range(request.headers.get("Range"), stat.size) or (0, stat.size)
-            return stop - start > request.frame_bytes_max and should_send_content(request.headers, stat)
-    return False
+            if stop - start > request.frame_bytes_max and should_send_content(request.headers, stat):
+                return stop - start
+    return None
 
 
 def head_response(stat: Stat, info: ReadInfo, request: Request) -> Response:

@@ -17,7 +17,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.common.net.tls import Credentials
 from raftfs.common.wording import plural
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
-from raftfs.errors import RaftfsError
+from raftfs.errors import CorruptData, RaftfsError
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.consensus.transport.address_book import AddressBook
 from raftfs.server.service.chunk_replication.backfill import Backfill
@@ -383,6 +383,21 @@ class ClusterView:
     def readiness_checks(self) -> list[tuple[str, bool, str]]:
         """Return the local checks as (name, passed, explanation). The node is ready for traffic if all of them pass."""
         return self._check_readiness(self._reader.applied_position().format, self._describe_chunks())
+
+    @property
+    def serves_downloads(self) -> bool:
+        """Whether gateways on this machine should prefer this node to the leader. It need not have every chunk: one
+        that it fetches crosses the network once, as it would from the leader."""
+        voters = self._consensus.configuration.voters
+        if len(voters) == 1 or self.node_id not in voters:
+            return False
+        try:
+            with self._reader.transaction_without_waiting():
+                witness = self._reader.placement().witness
+                active_format = self._reader.applied_position().format
+        except CorruptData:  # the node must still be able to name its leader
+            return False
+        return witness != self.node_id and not self.readiness_problems(active_format)
 
     def readiness_problems(self, active_format: int) -> list[str]:
         """Return the explanations of the readiness checks that fail. Any thread may call this."""
