@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Set
 from functools import partial
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
@@ -18,19 +17,17 @@ from raftfs.server.chunks.garbage_queue import QueueContents
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.garbage_collection.hold_publisher import HoldPublisher
+from raftfs.server.service.garbage_collection.hold_publisher import HoldPublisher, RecentHolds
 from raftfs.server.service.garbage_collection.saved_queue import queue_released_chunks
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import paced
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import Prune, UploadExpire
+from raftfs.server.state.commands import Command, Prune, UploadExpire
 from raftfs.server.state.erasure.batches import load_erasure_log_indexes
 from raftfs.server.state.reads.chunks import chunks_in_slot, is_chunk_referenced
 from raftfs.server.state.reads.housekeeping import has_expired_uploads, needs_pruning
 
 _log = logging.getLogger(__name__)
-
-_HOLDS_REFRESH_S: Final = 1.0  # how often a long pruning run queries the members for their read holds
 
 
 async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
@@ -187,10 +184,22 @@ class RetentionEnforcer:
     def may_delete_by_age(self) -> bool:
         return self._consensus.is_leader and self._clocks.is_safe_for_expiry and not self._cluster.state_time_ahead_ms
 
+    async def prepare_deletion(
+        self, command: Command, holds: RecentHolds | None, is_needed: Callable[[], Awaitable[bool]] | None = None
+    ) -> bool:
+        """Prefetch a command that deletes by age, and return True if the caller may propose it right now.
+        ``holds`` is None only if it deletes no history."""
+        await self._proposer.prefetch(command)
+        # That can take a minute, so whatever justifies the deletion is checked afterwards.
+        if is_needed is not None and not await is_needed():
+            return False
+        if holds is not None:
+            await holds.refresh()
+        return self.may_delete_by_age
+
     async def expire_uploads(self) -> None:
         while self.may_delete_by_age and self._reader.run_query(has_expired_uploads, self._clocks.time_ms()):
-            await self._proposer.prefetch(UploadExpire())
-            if self.may_delete_by_age:
+            if await self.prepare_deletion(UploadExpire(), holds=None):
                 await paced(self._clock.monotonic, self._proposer.propose(UploadExpire()))
 
     async def prune_history(self) -> None:
@@ -206,15 +215,8 @@ class RetentionEnforcer:
         return self.may_delete_by_age and self._reader.run_query(needs_pruning, self._clocks.time_ms())
 
     async def _prune(self) -> None:
-        holds_until_s = -math.inf
         if self.may_delete_by_age and not await when_cached(self._may_prune):
             await self.holds.publish(will_prune=False)
-        # Checked again for each step: the clocks or the leader can change during a long run.
-        while await when_cached(self._may_prune):
-            await self._proposer.prefetch(Prune())
-            if not self.may_delete_by_age:
-                return
-            if self._clock.monotonic() >= holds_until_s:
-                await self.holds.publish(will_prune=True)
-                holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
+        holds = self.holds.start_run()
+        while await when_cached(self._may_prune) and await self.prepare_deletion(Prune(), holds):
             await paced(self._clock.monotonic, self._proposer.propose(Prune()))

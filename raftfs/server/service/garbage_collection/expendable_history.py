@@ -9,20 +9,20 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.common.disk.cached_reads import when_cached
 from raftfs.compatibility.formats import Since
-from raftfs.errors import Unavailable
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection import shortage_policy
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
 from raftfs.server.service.garbage_collection.disk_trends import DiskTrends
+from raftfs.server.service.garbage_collection.hold_publisher import RecentHolds
 from raftfs.server.service.garbage_collection.shortage_policy import Amount, Cut, Disk, History, Timing
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import DatabaseReaderThread
@@ -92,7 +92,6 @@ class ExpendableHistoryPruner:
         self._at_risk: dict[DiskContent, set[str]] = {}
         self._warn_until_s: dict[str, float] = {}  # by the name of a bucket that was pruned
         self._next_round_s = 0.0
-        self._holds_expire_s = 0.0
 
     def list_buckets_at_risk(self) -> list[str]:
         """Return the buckets whose history this node is about to prune, or has been pruning."""
@@ -225,7 +224,8 @@ class ExpendableHistoryPruner:
         sampled = {pruning_order(one.version) for one in sample}
         unpruned = deque(sample)
         after = None
-        self._holds_expire_s = 0.0
+        holds = self._retention.holds.start_run()
+        plan_cuts = partial(self._plan_cuts, content, histories)
         while unpruned:
             found = await self._thread.call(partial(_find_versions, bucket=bucket, after=after, last=sample[-1]))
             if not found:
@@ -237,16 +237,33 @@ class ExpendableHistoryPruner:
                 if _is_stored_on(content, one.size) or pruning_order(one.version) in sampled
             ]
             for batch in _split_into_batches(versions):
-                cuts = shortage_policy.plan_cuts(await self._describe_disks(content), histories)
-                if not cuts or not self._retention.may_delete_by_age:
+                if not await self._prune(bucket, batch, holds, plan_cuts):
                     return
-                await self._prune(bucket, batch, is_urgent=any(cut.is_urgent for cut in cuts))
                 while unpruned and pruning_order(unpruned[0].version) <= pruning_order(batch[-1]):
                     one = unpruned.popleft()
                     self._pruned[content].append(_PrunedData(bucket, one.ended_ms, one.size))
 
-    async def _prune(self, bucket: str, batch: list[NominatedVersion], *, is_urgent: bool) -> None:
-        await self._publish_holds()
+    async def _plan_cuts(self, content: DiskContent, histories: Mapping[str, History]) -> list[Cut]:
+        return shortage_policy.plan_cuts(await self._describe_disks(content), histories)
+
+    async def _prune(
+        self,
+        bucket: str,
+        batch: list[NominatedVersion],
+        holds: RecentHolds,
+        plan_cuts: Callable[[], Awaitable[list[Cut]]],
+    ) -> bool:
+        """Return False, without pruning, if that is no longer needed or allowed."""
+        cuts = await plan_cuts()
+        if not cuts or not self._retention.may_delete_by_age:
+            return False
+        is_urgent = any(cut.is_urgent for cut in cuts)
+
+        async def is_still_needed() -> bool:
+            # An urgent command shortens the read window, which a milder shortage does not justify.
+            return any(cut.is_urgent or not is_urgent for cut in await plan_cuts())
+
+        await holds.refresh()
         started_s = self._context.clock.monotonic()
         # What a snapshot keeps is found again by every search, and must not cost log entries on a full disk.
         versions = await self._thread.call(lambda reader: reader.run_query(select_prunable, batch))
@@ -255,10 +272,8 @@ class ExpendableHistoryPruner:
             if is_urgent and self._context.reader.applied_position().format >= Since.READ_WINDOW:
                 grace_ms = int(1000 * min(self._chunk_grace_s, limits.HISTORY_READ_S))
             command = PruneExpendable(versions, grace_ms)
-            await self._proposer.prefetch(command)
-            await self._publish_holds()  # again, if that took long
-            if not self._retention.may_delete_by_age:
-                raise Unavailable("paused, because the leader or the cluster time has changed", outcome="not_applied")
+            if not await self._retention.prepare_deletion(command, holds, is_still_needed):
+                return False
             self._warn(bucket)
             await self._proposer.propose(command)
             while await when_cached(self._context.reader.run_query, has_unreferenced_contents):
@@ -267,15 +282,11 @@ class ExpendableHistoryPruner:
                 await self._proposer.prefetch(PruneExpendable([]))
                 await self._proposer.propose(PruneExpendable([]))
         await self._rest_after(started_s)
+        return True
 
     async def _rest_after(self, started_s: float) -> None:
         """Give other requests equal time. The longer pauses of ordinary pruning would let writers outrun this."""
         await asyncio.sleep(self._context.clock.monotonic() - started_s)
-
-    async def _publish_holds(self) -> None:
-        if self._context.clock.monotonic() >= self._holds_expire_s:
-            await self._retention.holds.publish(will_prune=True)
-            self._holds_expire_s = self._context.clock.monotonic() + limits.SPACE_POLL_S
 
     def _warn(self, bucket: str) -> None:
         if bucket not in self._warn_until_s:

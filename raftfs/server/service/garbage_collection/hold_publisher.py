@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, TypeAlias
 
@@ -31,6 +31,7 @@ _Statuses: TypeAlias = Mapping[str, NodeStatus | None]
 
 _REQUEST: Final = "holds"  # only from format 9 on, when all members support it
 _REQUEST_S_MAX: Final = 5.0
+_REFRESH_S: Final = 1.0  # how often a long run of deletions queries the members
 _BATCH_NAMES: Final = limits.PRUNE_ROWS_MAX  # a command ends with the path that reaches this number of names
 
 
@@ -54,6 +55,9 @@ class HoldPublisher:
         self._inherited: set[ReadHold] = set()  # the holds that were recorded when this epoch was first seen
         self._inherited_until_s = -math.inf
         context.transport.set_handler(_REQUEST, self._on_request)
+
+    def start_run(self) -> RecentHolds:
+        return RecentHolds(self, self._context.clock.monotonic)
 
     async def publish_changes(self, polled: _Statuses) -> None:
         """Publish if the last poll of the members shows a change. A full disk has no space for such log entries."""
@@ -173,6 +177,20 @@ class HoldPublisher:
         if not any(full):
             return False
         return full.count(False) < max(len(voters) // 2 + 1, self._context.reader.placement().write_quorum)
+
+
+class RecentHolds:
+    """Publishes the holds before the first step of a run of deletions, and then whenever they are outdated."""
+
+    def __init__(self, publisher: HoldPublisher, now_s: Callable[[], float]) -> None:
+        self._publisher = publisher
+        self._now_s = now_s
+        self._valid_until_s = -math.inf
+
+    async def refresh(self) -> None:
+        if self._now_s() >= self._valid_until_s:
+            await self._publisher.publish(will_prune=True)
+            self._valid_until_s = self._now_s() + _REFRESH_S
 
 
 def _count_changes(statuses: _Statuses) -> dict[str, tuple[float, int]]:

@@ -11,6 +11,7 @@ from raftfs import limits
 from raftfs.errors import Overloaded, PreconditionFailed, StorageFull, Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
+from raftfs.server.service.garbage_collection.hold_publisher import RecentHolds
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.workers import paced
 from raftfs.server.state.commands import Expire, Result, SourceFile
@@ -88,12 +89,11 @@ class LifecycleWorker:
     async def _delete_versions(self, one: _Pass, histories: list[str], rows: int) -> None:
         if not histories:
             return
-        # First protect the versions that running downloads still need.
-        await self._retention.holds.publish(will_prune=True)
+        holds = self._retention.holds.start_run()
         paths_per_row = len(histories) / rows
         while histories:
             count = max(1, int(self._scaled(limits.LIFECYCLE_BATCH_HISTORY_ROWS) * paths_per_row))
-            result = await self._propose(Expire(one.path, one.version, histories=histories[:count]))
+            result = await self._propose(Expire(one.path, one.version, histories=histories[:count]), holds)
             one.totals.update(
                 versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)
             )
@@ -104,7 +104,7 @@ class LifecycleWorker:
             count = self._scaled(limits.LIFECYCLE_BATCH_FILES)
             command, files = Expire(one.path, one.version, files[:count]), files[count:]
             try:
-                result = await self._propose(command)
+                result = await self._propose(command, holds=None)
             except (StorageFull, Overloaded) as error:  # continue with the versions, whose deletion frees space
                 one.blocked = error.detail
                 return
@@ -115,14 +115,13 @@ class LifecycleWorker:
         scale = min(self._latencies_s) / limits.LIFECYCLE_BATCH_LATENCY_S
         return int(batch * min(max(1, scale), limits.LIFECYCLE_BATCH_TIMES_MAX))
 
-    async def _propose(self, command: Expire) -> Result:
+    async def _propose(self, command: Expire, holds: RecentHolds | None) -> Result:
         async def commit() -> Result:
             started_s = self._clock.monotonic()
             result = await self._proposer.propose(command)
             self._latencies_s.append(self._clock.monotonic() - started_s)
             return result
 
-        await self._proposer.prefetch(command)
-        if not self._retention.may_delete_by_age:
+        if not await self._retention.prepare_deletion(command, holds):
             raise Unavailable("paused, because the leader or the cluster time has changed", outcome="not_applied")
         return await paced(self._clock.monotonic, commit())
