@@ -167,6 +167,8 @@ class Space:
         self._in_flight_bytes = 0  # of writes that have started, but may not count as used space yet
         self.full = False
         """True while new data is rejected."""
+        self.fault: str | None = None
+        """Why the figures are outdated, if the last measurement has failed without raising its error."""
         self.is_witness = False
         """True on the witness, which rejects chunks before its disk is full, so that small writes can continue."""
         self.get_snapshot_bytes: Callable[[], int] = lambda: 0

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Callable
 from pathlib import Path
 
 from raftfs import limits
 from raftfs.common.disk.space import Space
+from raftfs.common.disk.write_tracking import describe_error
 
 
 def has_own_file_system(directory: Path) -> bool:
@@ -21,7 +22,7 @@ def open_chunk_space(data_space: Space, reserve_bytes: int | None) -> Space:
 
 
 class ChunkDiskSpace(Space):
-    """An error in measuring this disk stops no background task. The storage monitor reports the fault."""
+    """A node outlives this disk, so an error in measuring it stops no background task. It becomes a storage fault."""
 
     @property
     def headroom_bytes(self) -> int:
@@ -29,12 +30,18 @@ class ChunkDiskSpace(Space):
         return limits.ROOM_BYTES_MIN
 
     def measure(self) -> None:
-        with suppress(OSError):
-            super().measure()
+        self._record_outcome(super().measure)
 
     def refresh(self) -> None:
-        with suppress(OSError):
-            super().refresh()
+        self._record_outcome(super().refresh)
+
+    def _record_outcome(self, measure: Callable[[], None]) -> None:
+        try:
+            measure()
+        except OSError as error:
+            self.fault = f"the free space in {self.directory} is unknown: {describe_error(error)}"
+        else:
+            self.fault = None
 
     def _allocate_reserve(self) -> None:
         """Leave the reserve as free space. No log grows into it, but the file system may need it to delete files."""

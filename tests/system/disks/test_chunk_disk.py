@@ -104,6 +104,19 @@ def test_doctor_and_metrics_name_the_disk_that_is_low(tmp_path):
         assert "free on the metadata disk" in run_raftfs(cluster, "cluster", "capacity").stdout
 
 
+def test_chunk_disk_that_cannot_be_measured_is_a_storage_fault(tmp_path):
+    with cluster_with_chunk_disks(tmp_path, 1) as (cluster, fs):
+
+        def fault():
+            return fs.admin.cluster.status().members[0].storage_fault or ""
+
+        loop = cluster.data_dir("n1") / "chunks" / "reserve"
+        loop.symlink_to(loop)  # fails only the measurement
+        wait_until("the fault", lambda: "the free space in" in fault())
+        loop.unlink()
+        wait_until("its end", lambda: not fault())
+
+
 @pytest.mark.deep
 @pytest.mark.parametrize("short_disk", ["chunk", "metadata"])
 def test_pruning_spares_the_history_on_the_other_disk(tmp_path, short_disk):

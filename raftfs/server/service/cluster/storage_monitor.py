@@ -48,7 +48,8 @@ class StorageMonitor:
         for health in self.monitored:
             space = self._spaces[health.kind]
             health.run_round(is_disk_full=space.full, has_disk_progress=has_log_progress and space is self._log_space)
-        fault = "; ".join(health.fault for health in self.monitored if health.fault is not None) or None
+        faults = [health.fault or self._spaces[health.kind].fault for health in self.monitored]
+        fault = "; ".join(filter(None, faults)) or None
         if fault == self._cluster.storage_fault:
             return
         self._cluster.storage_fault = fault
