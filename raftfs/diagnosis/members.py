@@ -8,8 +8,9 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.common.wording import plural
+from raftfs.diagnosis.legacy import lacks_only_new_chunks
 from raftfs.diagnosis.results import HealthProblem, MemberProbe, ProblemTemplate
-from raftfs.models import ClusterStatus, Member
+from raftfs.models import ClusterStatus
 
 _LEARNER: Final = ProblemTemplate(
     "warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress"
@@ -129,19 +130,11 @@ def find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: i
             yield _CORRUPT_FILES.make_problem(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
             )
-        if member.under_replicated_chunks and not _lacks_only_new_chunks(member, goal):
+        if member.under_replicated_chunks and not lacks_only_new_chunks(member, goal):
             yield _MISSING_CHUNKS.make_problem(
                 member.id,
                 f"is missing {plural(member.under_replicated_chunks, 'chunk')}, so some data is under-replicated",
             )
-
-
-def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
-    """Return True if a member has all chunks up to the log index ``goal`` and is still fetching later ones, which is
-    normal while clients write. Return False if it has already tried to fetch every missing chunk and failed."""
-    if goal is None or member.complete_index is None or member.applied_index is None:
-        return False
-    return goal <= member.complete_index < member.applied_index
 
 
 def find_delaying_readers(best: ClusterStatus) -> Iterator[HealthProblem]:

@@ -314,9 +314,10 @@ def test_chunks_written_after_the_first_check_are_not_reported_missing(
 
 @pytest.mark.parametrize(("unchecked", "reported"), [(5, []), (3, ["2 chunks"]), (None, ["5 chunks"])])
 def test_unchecked_chunks_are_not_reported_missing(unchecked: int | None, reported: list[str]) -> None:
-    status = fake_status("n2", n2__missing_chunks=5, n2__unchecked_chunks=unchecked)
+    progress = {} if unchecked is None else {"n2__complete_index": 7, "n2__applied_index": 9}
+    status = fake_status("n2", n2__missing_chunks=5, n2__unchecked_chunks=unchecked, **progress)
     view = MemberProbe("n2", "http://n2", status, "", 999_990.0, 1_000_010.0)
-    found = [finding.what for finding in find_problems(status, [view]) if finding.about == "chunks"]
+    found = [finding.what for finding in find_problems(status, [view], 7) if finding.about == "chunks"]
     assert found == [f"is missing {count}, so some data is under-replicated" for count in reported]
 
 
