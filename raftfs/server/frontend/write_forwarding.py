@@ -208,7 +208,10 @@ class ForwardedWrite:
         repeated = RETRIED_WITH_ACK_ALL if ack_all else RETRIED_BY_FRONTENDS
         if self._resumable is not None and self._resumable.is_resuming:
             repeated |= RETRIED_WHEN_RESUMING
-        return classify_response(status, code, outcome, retried=repeated, has_key=self._request.route != "upload")
+        # The bytes of an upload are stored under no key, so a retry conflicts with an attempt that has succeeded.
+        route = self._request.route
+        is_upload_data = route == "upload" or (route == "uploads" and self._request.method == "PUT")
+        return classify_response(status, code, outcome, retried=repeated, has_key=not is_upload_data)
 
     async def _try_write_on_leader(self, leader: str) -> Response | None:
         """Send the write to ``leader`` once. Return the response for the client, or None to retry."""

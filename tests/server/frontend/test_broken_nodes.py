@@ -18,7 +18,7 @@ from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.app import FrontendApp
 from raftfs.server.frontend.upstream import Upstream
 from tests.server.frontend.conftest import OpenFrontend
-from tests.server.frontend.scripted_node import Exchange, ScriptedNode, never_respond
+from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 BIG = 3_000_000
 
@@ -60,8 +60,14 @@ async def test_large_write_without_a_response_has_an_unknown_outcome(
 class FirstResponseLostNode(ScriptedNode):
     """Receives part of an upload and disconnects, then rejects the retry as a conflict."""
 
+    def __init__(self) -> None:
+        super().__init__(self._lose_first_response)
+
     async def _serve_upload(self, exchange: Exchange) -> None:
         self.requests.append(exchange)
+        await self._lose_first_response(exchange)
+
+    async def _lose_first_response(self, exchange: Exchange) -> None:
         await exchange.read_body()
         if len(self.requests) == 1:
             exchange.abort()
@@ -69,12 +75,13 @@ class FirstResponseLostNode(ScriptedNode):
             await exchange.respond(409, b'{"code": "conflict"}', Raftfs_Error="conflict", Raftfs_Outcome="not_applied")
 
 
+@pytest.mark.parametrize(("method", "target"), [("PATCH", "/v1/uploads/"), ("PUT", "/v1/uploads?path=/a&upload=")])
 async def test_upload_part_that_may_have_been_stored_has_an_unknown_outcome(
-    open_frontend: OpenFrontend, http: aiohttp.ClientSession
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession, method: str, target: str
 ) -> None:
-    async with FirstResponseLostNode(never_respond) as node, open_frontend([node.url]) as frontend:
+    async with FirstResponseLostNode() as node, open_frontend([node.url]) as frontend:
         headers = {"Tus-Resumable": "1.0.0", "Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
-        async with http.patch(f"{frontend.url}/v1/uploads/{'x' * 32}", data=b"part", headers=headers) as response:
+        async with http.request(method, f"{frontend.url}{target}{'x' * 32}", data=b"part", headers=headers) as response:
             assert await _error_summary(response) == (504, "unknown_outcome", "unknown")
         assert len(node.requests) == 2
 
