@@ -25,6 +25,7 @@ class ClockMonitor:
         self._consensus, self._cluster, self._clock = context.consensus, cluster, context.clock
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
         self._data_dir = context.config.data_dir
+        self._workers = context.workers
         # Consecutive rounds in which the local clock was wrong, and in which the state's time was ahead.
         self._wrong_clock_rounds = self._state_ahead_rounds = 0
         self._required_steady_s = 0.0
@@ -123,7 +124,8 @@ class ClockMonitor:
         last, following = await self._housekeeping.call(
             lambda reader: reader.run_query(find_nearest_change_times, time_ms)
         )
-        if (created_ms := made_ms(self._data_dir)) <= time_ms:
+        created_ms = await self._workers.run(made_ms, self._data_dir)
+        if created_ms <= time_ms:
             last = max(last, created_ms)
         if following and (not last or following - last <= time_ms + ahead_ms - following):
             return limits.CLOCK_SURE_S
