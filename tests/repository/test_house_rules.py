@@ -228,6 +228,7 @@ READ_ONLY = {
     "undo/planning",
     "upkeep/reclamation",
     "upkeep/wal",
+    "upkeep/write_back",
     "queries/export",
     "queries/glob",
     "queries/listing",

@@ -167,15 +167,16 @@ def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
 
 
-def write_back(file: int) -> None:
+def write_back(file: int, start: int = 0, size: int = 0) -> None:
     """Send a file's modified pages to the disk and wait for it, where the system can. This makes nothing durable.
+    A ``size`` of 0 extends to the end of the file.
 
     Raises OSError if the disk rejects them. A later fsync may not report that error again.
     """
     if sys.platform == "linux":
         import ctypes
 
-        if _find_sync_file_range()(file, 0, 0, _SYNC_FILE_RANGE_WRITE_AND_WAIT):
+        if _find_sync_file_range()(file, start, size, _SYNC_FILE_RANGE_WRITE_AND_WAIT):
             number = ctypes.get_errno()
             if number not in (errno.ENOSYS, errno.ENOTSUP, errno.EPERM):  # a sandbox may not offer the call
                 raise OSError(number, os.strerror(number))

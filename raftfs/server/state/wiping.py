@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
+from raftfs.errors import StorageFull
 from raftfs.server.state.machine import StateMachine
 
 _SWEEPS_MAX: Final = 3
@@ -12,7 +14,7 @@ _SWEEPS_MAX: Final = 3
 
 def wipe_deleted_data(machine: StateMachine) -> Iterator[bool]:
     """Overwrite all data that was deleted before the first iteration. Each iteration is one bounded step, to be run
-    between two log entries. It yields False if a reader or a full disk prevents emptying the WAL.
+    between two log entries. It yields False if a reader, or a full or slow disk, prevents emptying the WAL.
 
     After a crash or an exception (CorruptData, StorageFull, OSError), the data is intact and wiping starts over.
     """
@@ -36,5 +38,8 @@ def wipe_deleted_data(machine: StateMachine) -> Iterator[bool]:
 
 
 def _retry_until_wal_is_empty(machine: StateMachine) -> Iterator[bool]:
-    while not machine.wal.try_empty():
+    while True:
+        with suppress(StorageFull):
+            if machine.wal.empty_gradually():
+                return
         yield False

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import limits
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
 from raftfs.server.state.rehearsal import Rehearser
@@ -67,17 +66,3 @@ def test_rehearsal_can_be_stopped(driver: Driver, pages_max: int) -> None:
     driver.do(WRITES)
     pages = count()
     assert Rehearser.open(driver.path).rehearse(DELETION, lambda: next(pages) >= pages_max) is None
-
-
-def test_wal_is_emptied_early_only_for_a_while_after_a_rehearsal(driver: Driver) -> None:
-    large_rows = c.Transaction(
-        [], [c.CommitFile(path, 0, b"", metadata={"k": "x" * 1900}, parents=True) for path in PATHS * 2]
-    )
-    driver.machine.wal.expect_scattered_writes()
-    driver.do(large_rows)
-    assert driver.machine.wal.is_empty()
-    for _ in range(limits.STATE_SCATTERED_COMMITS):
-        driver.apply_entry()
-    driver.machine.wal.empty()
-    driver.do(large_rows)
-    assert not driver.machine.wal.is_empty()

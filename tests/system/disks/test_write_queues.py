@@ -15,12 +15,15 @@ import pytest
 from raftfs import limits
 from raftfs.common.disk.spill import write_blocks
 from raftfs.common.net.buffers import new_buffer
-from raftfs.fault_injection.slow_disk import FAST, TEN_MB_PER_S, SlowDisk
+from raftfs.fault_injection.overrides import overridden
+from raftfs.fault_injection.slow_disk import FAST, TEN_MB_PER_S, DiskModel, SlowDisk
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service.repair.state_snapshot_download import StateSnapshotDownload
 from raftfs.server.service.repair.state_snapshot_protocol import StateSnapshotInfo
+from raftfs.server.state import commands as c
 from raftfs.server.state import copy_database
 from raftfs.testing import LocalCluster
+from tests.server.state.driver import Driver
 from tests.support.clusters import NO_ELECTIONS, run_cluster, wait_until
 from tests.support.host_resources import MIB
 from tests.support.slow_disks import run_cluster_on_slow_disks, slow_disk
@@ -93,6 +96,28 @@ async def test_state_snapshot_is_paced_on_both_sides(disk: SlowDisk, tmp_path: P
 
     run_paced(disk, receive)
     assert (disk.path / "snapshot" / "incoming.db").read_bytes() == data
+
+
+def test_entries_are_applied_during_a_scattered_checkpoint(tmp_path: Path) -> None:
+    writes = [c.CommitFile(f"/{number}", 0, b"", metadata={"k": "x" * 1900}) for number in range(900)]
+    with (
+        slow_disk(tmp_path / "disk") as disk,
+        Driver(disk.path / "state.db") as driver,
+        overridden(limits, STATE_REGION_BYTES=4096),
+    ):
+        wal = driver.machine.wal
+        driver.put("/first")
+        wal.adapt_to_disk(time.monotonic)
+        disk.set_model(DiskModel(latency_s=0.2))  # for each of more than 50 steps
+        driver.do(c.Transaction([], writes))
+        driver.put("/during")
+        assert not wal.work_off_backlog()  # another bulk command would wait
+        disk.set_model(FAST)
+        wal.write_back.wait(None)
+        before = disk.counters()
+        assert wal.work_off_backlog()
+        assert wal.is_empty()
+        assert (disk.counters() - before).written_bytes < driver.path.stat().st_size / 2
 
 
 def test_hung_chunk_disk_blocks_neither_the_event_loop_nor_cached_reads(tmp_path: Path) -> None:

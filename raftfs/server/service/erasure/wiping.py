@@ -157,9 +157,7 @@ class ErasureWiper:
                 self._status.activity = activity
                 await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
             else:
-                self._status.activity = (
-                    "waiting for a long read of its state database to finish, or for disk space to checkpoint it"
-                )
+                self._status.activity = "waiting for a long read of its state database, or for a full or slow disk"
                 await backoff.sleep()
 
     async def _purge_evicted_and_quarantined(self) -> None:

@@ -13,7 +13,6 @@ from raftfs.errors import Overloaded, RaftfsError, Unavailable
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST, MemberPrefetcher
 from raftfs.server.service.prefetch.survey import CacheSurvey
-from raftfs.server.state.rehearsal import Rehearser
 
 _log = logging.getLogger(__name__)
 
@@ -25,9 +24,9 @@ class _Job(NamedTuple):
 
 
 class Prefetcher:
-    def __init__(self, context: ServiceContext, rehearser: Rehearser) -> None:
+    def __init__(self, context: ServiceContext, local: MemberPrefetcher) -> None:
         self._context = context
-        self._local = MemberPrefetcher(context, rehearser)
+        self._local = local
         self.survey = CacheSurvey(context, self._local)
         self._slots = asyncio.Semaphore(limits.PREFETCH_THREADS)
         # By fingerprint. A job outlives a request that times out, so that retries make progress whatever their timeout.
@@ -48,7 +47,7 @@ class Prefetcher:
             job = self._jobs[fingerprint] = self._start_job(envelope, members)
         await asyncio.wait([job.task], timeout=timeout_s)
         if not job.leader_ready.is_set():
-            detail = "the leader is still reading the metadata for this change from its disk: try again"
+            detail = "the leader is still waiting for its disk to prepare this change: try again"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
         # An unfinished job continues, to find out which follower is late.
         self._jobs.pop(fingerprint, None)

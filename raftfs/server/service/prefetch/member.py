@@ -13,6 +13,7 @@ from raftfs.errors import RaftfsError
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import WorkerPool
 from raftfs.server.state.rehearsal import Rehearser
+from raftfs.server.state.upkeep.write_back import WriteBack
 
 _log = logging.getLogger(__name__)
 
@@ -21,12 +22,14 @@ REHEARSAL_REQUEST: Final = "rehearse"
 COLD: Final = b"cold"
 
 _MEASUREMENT_S_MAX: Final = 0.1
+_BACKLOG_POLL_S: Final = 0.05
 
 
 class MemberPrefetcher:
-    def __init__(self, context: ServiceContext, rehearser: Rehearser) -> None:
+    def __init__(self, context: ServiceContext, rehearser: Rehearser, write_back: WriteBack) -> None:
         self._context = context
         self._rehearser = rehearser
+        self._write_back = write_back
         self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
         self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
         self._measurement: asyncio.Task[float] | None = None
@@ -35,9 +38,11 @@ class MemberPrefetcher:
         context.transport.set_handler(REHEARSAL_REQUEST, self._on_rehearsal)
 
     async def is_cold(self) -> bool:
-        """Return True if a part of the database is not cached, and the disk is slow to read it."""
+        """Return True if the disk is slow to read uncached parts of the database, or is still writing changed ones."""
         if self._is_closed:
             return False
+        if self._write_back.is_running:
+            return True
         pages = await self._probe_threads.run(sample_uncached_pages, self._rehearser.files)
         if not pages:
             return False
@@ -65,7 +70,11 @@ class MemberPrefetcher:
             await self._rehearsal_threads.run(self._rehearser.rehearse, envelope, should_stop)
         except (RaftfsError, OSError) as error:  # the state machine meets it too, and handles it
             _log.debug("cannot rehearse a command: %s", error)
-        await self._context.consensus.run_between_entries(lambda machine: machine.wal.expect_scattered_writes())
+        # Otherwise a series of commands would change pages faster than the disk writes them.
+        while not should_stop():
+            if await self._context.consensus.run_between_entries(lambda machine: machine.wal.work_off_backlog()):
+                return
+            await asyncio.sleep(_BACKLOG_POLL_S)
 
     async def _on_probe(self, _peer: str, _payload: memoryview) -> bytes:
         return COLD if await self.is_cold() else b""

@@ -37,6 +37,8 @@ from raftfs.server.state.storage.page_checksums import (
 from raftfs.server.state.storage.resident_pages import ResidentPages
 
 _FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}s")
+# https://www.sqlite.org/walformat.html: the number of frames that checkpoints have copied
+_BACKFILL: Final = struct.Struct("=96xI")
 
 PageSource: TypeAlias = Callable[[int, int, int, int], bytes]
 """Returns a page, given its file descriptor, offset, number and checksum. The caller verifies it."""
@@ -139,6 +141,18 @@ class WalChecksums:
         """Return the WAL's salts and number of frames, after an ``update``. Only for the writer."""
         count = self.update()
         return WalState(self._salts, count)
+
+    def last_commit(self) -> WalState:
+        """Like ``state``, as of the last ``update``."""
+        return WalState(self._salts, self._committed_frames)
+
+    def pages_of_frames(self, start: int, stop: int) -> list[int]:
+        return [page for page, _ in self._frames[start:stop]]
+
+    def count_copied_frames(self) -> int:
+        count: int
+        (count,) = _BACKFILL.unpack(os.pread(self._index_fd, _BACKFILL.size, 0))
+        return count
 
     def file_bytes(self) -> int:
         return os.lseek(self.fd, 0, os.SEEK_END)  # much cheaper than ``stat``

@@ -22,7 +22,7 @@ class ReclaimProgress(Enum):
 
     ALL = auto()
     PART = auto()
-    BLOCKED = auto()  # by a read transaction, which prevents emptying the write-ahead log (WAL)
+    BLOCKED = auto()  # by a read transaction or a write-back, which prevents emptying the write-ahead log (WAL)
 
 
 class SpaceReclaimer:
@@ -52,7 +52,8 @@ class SpaceReclaimer:
         is_due = (
             (is_urgent and not self._wal.is_empty()) or self._wal.is_too_large() or not self._packs.is_wal_droppable
         )
-        if is_due and not self._wal.empty():
+        empty_wal = self._wal.empty if is_urgent else self._wal.empty_gradually
+        if is_due and not empty_wal():
             return ReclaimProgress.BLOCKED
         try:
             if shrink_database_file(self._db, budget.rows, keeps_spare=not is_urgent):
@@ -64,7 +65,7 @@ class SpaceReclaimer:
                 return ReclaimProgress.PART
         except sqlite3.DatabaseError as error:
             raise translate_error_or_abort(self._path, error) from error
-        if (self._wal.is_shrink_pending or self._packs.has_pending_shrink) and not self._wal.empty():
+        if (self._wal.is_shrink_pending or self._packs.has_pending_shrink) and not empty_wal():
             return ReclaimProgress.BLOCKED
         return ReclaimProgress.ALL
 

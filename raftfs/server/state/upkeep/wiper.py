@@ -19,9 +19,9 @@ class Wiper:
         self.packs = PackWiper(db, packs)
 
     def wipe_unused_page_space(self, last: int | None) -> int:
-        """Run one step of ``PageWiper``. Call this immediately after ``WriteAheadLog.try_empty`` has returned True."""
+        """Run one step of ``PageWiper``. Call this immediately after the WAL was emptied."""
         try:
             with self._wal.checkpoint_lock, self._db.verifier.rewrite_lock:
-                return self._pages.step(last)
+                return self._pages.step(last, self._wal.regions_per_checkpoint // 3)  # it must read them too
         finally:
             self._db.execute("PRAGMA shrink_memory")  # or a cached page would bring the wiped bytes back

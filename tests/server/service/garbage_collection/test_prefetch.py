@@ -1,0 +1,92 @@
+"""A prefetch can take a minute. What happens meanwhile still stops a deletion, and the prefetch counts for nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import ExitStack, asynccontextmanager
+
+import pytest
+
+from raftfs import limits
+from raftfs.common.buckets import BucketConfiguration
+from raftfs.server.service.prefetch.member import COLD, PROBE_REQUEST, REHEARSAL_REQUEST
+from raftfs.server.service.read_holds import Claim
+from raftfs.server.state import commands as c
+from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.reads.history import list_path_history
+from raftfs.server.state.rehearsal import Rehearser
+from tests.server.service.disk_space import poll_free_space, set_free_space
+from tests.support.three_services import FakeCluster
+
+
+@asynccontextmanager
+async def during_prefetch(three: FakeCluster, work: Coroutine[None, None, object]) -> AsyncIterator[None]:
+    """Run the block while ``work`` waits for the rehearsal of a cold follower."""
+    started = asyncio.Event()
+    ended = asyncio.Event()
+
+    async def report_cold(_peer: str, _payload: memoryview) -> bytes:
+        return COLD
+
+    async def rehearse(_peer: str, _payload: memoryview) -> bytes:
+        started.set()
+        await ended.wait()
+        return b""
+
+    three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
+    follower = three.services["n2"].context.transport
+    follower.set_handler(PROBE_REQUEST, report_cold)
+    follower.set_handler(REHEARSAL_REQUEST, rehearse)
+    task = asyncio.create_task(work)
+    await asyncio.wait_for(started.wait(), 20)
+    three.clock.advance(5)
+    yield
+    ended.set()
+    await task
+
+
+def count_versions(three: FakeCluster, path: str) -> int:
+    return len(three.leader.reader.run_query(list_path_history, path, limit=99).entries)
+
+
+async def test_lifecycle_rule_spares_a_download_that_has_just_begun(three: FakeCluster) -> None:
+    old, _ = await three.put("/logs/a", b"old", parents=True)
+    await three.put("/logs/a", b"new")
+    await three.leader.proposer.propose(c.SetLifecycle("/logs", [LifecycleRule("r", noncurrent_s=5)]))
+    three.clock.advance(10)
+    claim = Claim(c.ReadHold("/", old.revision), True, "", "download")
+    with ExitStack() as download:
+        async with during_prefetch(three, three.leader.lifecycle.run_round()):
+            download.enter_context(three.services["n3"].files.holds.holding(claim))
+    assert count_versions(three, "/logs/a") == 2
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_history_is_pruned_only_if_the_shortage_continues(three: FakeCluster, has_ended: bool) -> None:
+    pruner = three.leader.expendable_history
+    await three.put("/b/a", os.urandom(limits.ROOM_BYTES_MIN + limits.CHUNK_BYTES), parents=True)
+    await three.put("/b/a", b"new")
+    await three.leader.proposer.propose(
+        c.ConfigureBucket("/b", ["expendable_history"], BucketConfiguration(expendable_history=True))
+    )
+    three.volumes["n3"].total_bytes = 2**30
+    set_free_space(three, 2**20, "n3")
+    for _ in range(30):
+        three.clock.advance(30)
+        await poll_free_space(three)
+        await pruner.observe()
+    async with during_prefetch(three, pruner.run_round()):
+        if has_ended:
+            set_free_space(three, 2**36, "n3")
+            await poll_free_space(three)
+            await pruner.observe()
+    assert count_versions(three, "/b/a") == (2 if has_ended else 1)
+
+
+async def test_rehearsed_bytes_count_once(three: FakeCluster) -> None:
+    writes = c.Transaction([], [c.CommitFile(f"/{number}", 1, b"x") for number in range(10)])
+    async with during_prefetch(three, three.leader.proposer.propose(writes)):
+        pass
+    assert three.leader.capacity.accepted_inline_bytes == 10
