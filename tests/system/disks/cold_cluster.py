@@ -50,6 +50,10 @@ class ColdCluster:
     def leader(self) -> Node:
         return next(node for node in self.nodes if node.service.cluster.is_leader)
 
+    @property
+    def followers(self) -> list[Node]:
+        return [node for node in self.nodes if node is not self.leader]
+
     async def register_job(self, _period_s: float, work: Job, name: str) -> None:
         self.jobs.setdefault(name, []).append(work)
         try:
@@ -59,7 +63,7 @@ class ColdCluster:
 
     async def run_job(self, name: str) -> None:
         for work in list(self.jobs[name]):
-            await self.leader.service.context.background.spawn(work(), name)
+            await self.nodes[0].service.context.background.spawn(work(), name)
 
     async def add_files(self, directory: str, count: int) -> None:
         for first in range(0, count, 20):
@@ -127,7 +131,7 @@ def _configure_nodes(directory: Path, count: int, options: dict[str, Any]) -> li
 @asynccontextmanager
 async def run_cold_cluster(directory: Path, nodes: int = 1, **options: Any) -> AsyncIterator[ColdCluster]:
     async with AsyncExitStack() as stack:
-        disk = stack.enter_context(slow_disk(directory / "disk"))
+        disk = stack.enter_context(slow_disk(directory / "disk", size_bytes=2 * 1024**3))
         _disable_readahead(disk)
         cluster = ColdCluster(disk, await stack.enter_async_context(aiohttp.ClientSession()))
         for config in _configure_nodes(disk.path, nodes, options):

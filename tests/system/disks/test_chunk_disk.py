@@ -104,6 +104,7 @@ def test_doctor_and_metrics_name_the_disk_that_is_low(tmp_path):
         assert "free on the metadata disk" in run_raftfs(cluster, "cluster", "capacity").stdout
 
 
+@pytest.mark.deep
 def test_chunk_disk_that_cannot_be_measured_is_a_storage_fault(tmp_path):
     with cluster_with_chunk_disks(tmp_path, 1) as (cluster, fs):
 

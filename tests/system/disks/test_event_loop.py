@@ -172,7 +172,7 @@ async def create_work(cluster: ColdCluster) -> None:
 
 @pytest.mark.parametrize(("nodes", "rounds"), [(1, 1), pytest.param(3, 4, marks=pytest.mark.deep)])
 async def test_no_background_job_waits(tmp_path: Path, nodes: int, rounds: int) -> None:
-    async with run_cold_cluster(tmp_path, nodes, chunk_grace_s=0.1) as cluster:
+    async with run_cold_cluster(tmp_path, nodes) as cluster:
         running = {task.get_name() for task in cluster.leader.service.context.background._tasks}
         assert running <= {*cluster.jobs, *OTHER_JOBS}
         await populate(cluster)
