@@ -13,6 +13,7 @@ import pytest
 from raftfs.fault_injection.nemesis import Report
 from raftfs.fault_injection.nemesis.machine import clean_up
 from raftfs.fault_injection.powercut.run import PowerCutOptions, run
+from tests.system.powercut import gradual_node
 from tests.system.powercut.requirements import NEEDS_ROOT
 
 BROKEN = Path(__file__).parent / "broken"
@@ -50,6 +51,14 @@ def test_power_cuts_lose_nothing_with_separate_chunk_disks(tmp_path: Path) -> No
     print(*report.schedule, sep="\n")
     assert report.verdict == "clean", report.complaints
     assert any(tmp_path.glob("disks/n1-inner/*/??/*")), "no chunk has reached the second disk"
+
+
+def test_power_cuts_lose_nothing_during_gradual_checkpoints(tmp_path: Path) -> None:
+    report = run(PowerCutOptions(SEED + 3, rounds=6, folder=tmp_path, node_script=Path(gradual_node.__file__)))
+    assert report.verdict == "clean", report.complaints
+    checkpoints = sum(log.read_text().count(gradual_node.MESSAGE) for log in tmp_path.rglob("n?.log"))
+    print(f"{checkpoints} gradual checkpoints")
+    assert checkpoints >= 5
 
 
 @pytest.mark.parametrize("name", PLANTED)

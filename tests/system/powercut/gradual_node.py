@@ -1,0 +1,26 @@
+"""A correct node that spreads even small checkpoints over time, as others do only with a large database."""
+
+from __future__ import annotations
+
+import sys
+
+from raftfs import limits
+from raftfs.fault_injection.overrides import overridden
+from raftfs.server.state.upkeep import wal
+from raftfs_cli.main import main
+
+MESSAGE = "a gradual checkpoint begins"
+
+
+class ReportingWriteBack(wal.WriteBack):
+    def start(self, regions, clock):
+        print(MESSAGE, file=sys.stderr, flush=True)
+        super().start(regions, clock)
+
+
+if __name__ == "__main__":
+    with (
+        overridden(limits, STATE_REGION_BYTES=4096, STATE_CHECKPOINT_REGIONS_MIN=8),
+        overridden(wal, _REGIONS_MAX=8, WriteBack=ReportingWriteBack),
+    ):
+        main()
