@@ -32,6 +32,7 @@ class SlowNetwork:
         self._listen = listen
         self.addresses = {name: free_address() for name in listen}
         self.bytes_per_s = dict.fromkeys(listen, math.inf)
+        self.pair_bytes_per_s: dict[frozenset[str], float] = {}  # replaces the limits between two members
         self.round_trip_s = 0.0
         self.carried = Counter[tuple[str, str]]()
         self.cannot_dial: set[str] = set()
@@ -56,6 +57,9 @@ class SlowNetwork:
     def limit(self, bytes_per_s: float, *members: str) -> None:
         """Limit the bandwidth of the given members, or of all."""
         self.bytes_per_s |= dict.fromkeys(members or self._listen, bytes_per_s)
+
+    def sent_bytes(self, member: str) -> int:
+        return sum(size for (source, _), size in self.carried.items() if source == member)
 
     def received_bytes(self, member: str) -> int:
         return sum(size for (_, target), size in self.carried.items() if target == member)
@@ -94,7 +98,11 @@ class SlowNetwork:
             with suppress(OSError):
                 while data or (data := await reader.read(2**20)):
                     is_limited = min(self.bytes_per_s[source], self.bytes_per_s[target]) < math.inf
-                    step = _PACKET_BYTES if is_limited else len(data)
+                    step = (
+                        _PACKET_BYTES
+                        if is_limited or frozenset((source, target)) in self.pair_bytes_per_s
+                        else len(data)
+                    )
                     for at in range(0, len(data), step):
                         packet = data[at : at + step]
                         packets.put_nowait((self._arrival_s(source, target, len(packet)), packet))
@@ -114,6 +122,10 @@ class SlowNetwork:
     def _arrival_s(self, source: str, target: str, size: int) -> float:
         self.carried[source, target] += size
         link = (source, "out") if self.bytes_per_s[source] <= self.bytes_per_s[target] else (target, "in")
+        bytes_per_s = self.bytes_per_s[link[0]]
+        if (pair := frozenset((source, target))) in self.pair_bytes_per_s:
+            link = (source, target)
+            bytes_per_s = self.pair_bytes_per_s[pair]
         now_s = asyncio.get_running_loop().time()
-        self._drained_s[link] = max(self._drained_s[link], now_s) + size / self.bytes_per_s[link[0]]
+        self._drained_s[link] = max(self._drained_s[link], now_s) + size / bytes_per_s
         return self._drained_s[link] + self.round_trip_s / 2

@@ -273,6 +273,7 @@ STAGES = {
         "system/faults/test_linearizability.py",
         "system/faults/test_misbehaving_clients.py",
         "system/faults/test_overload.py",
+        "system/faults/test_relay.py",
         "system/faults/test_rollback.py",
         "system/faults/test_slow_network.py",
         "system/faults/test_storage_faults.py",

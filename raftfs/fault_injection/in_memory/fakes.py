@@ -147,7 +147,7 @@ class FakeNetwork:
                 await released.wait()
             self._require_reachable(source, peer)
             with CallerScope(None):  # no caller crosses a real network
-                response = await handler(source, memoryview(payload))
+                response = bytes(await handler(source, memoryview(payload)))
             self.processed[peer, kind] += 1
             if released is not None and done:
                 await released.wait()
@@ -176,6 +176,9 @@ class FakeTransport:
                 return await self._network.deliver(self._me, peer, kind, body)
         except TimeoutError:
             raise Unavailable(f"{peer} did not answer in {timeout_s:g} s") from None
+
+    async def request_view(self, peer: str, kind: str, payload: bytes, *, timeout_s: float) -> memoryview:
+        return memoryview(await self.request(peer, kind, payload, timeout_s=timeout_s))
 
     def connected(self, peer: str) -> bool:
         return self._network.can_reach(self._me, peer)

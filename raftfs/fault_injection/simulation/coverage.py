@@ -63,6 +63,7 @@ EVENT_KINDS: Final = {
     "composed": "a file is composed from another one, which changes meanwhile",
     "large file: changed": "a file with bytes in chunks is written, appended to, composed, copied or removed",
     "large file: read": "such a file is read",
+    "chunk: relayed": "a follower passes a new chunk on to another one",
     "chunk: gone": "the file of a chunk disappears from a disk",
     "chunk: damaged": "a byte of a chunk changes on a disk",
     "chunks: placed": "a new table says which members hold which chunks",

@@ -47,3 +47,4 @@ class WriteOptions(Struct, frozen=True):
     may_confuse_revisions: bool = False
     spares_settings: bool = False  # see ``headers.SPARES_SETTINGS``
     is_exact_copy: bool = False  # see ``headers.EXACT_COPY``
+    origin: str | None = None  # the host that sent the request; only a hint for the route of its chunks

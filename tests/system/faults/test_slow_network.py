@@ -5,90 +5,24 @@ from __future__ import annotations
 import asyncio
 import io
 import os
-from collections.abc import AsyncIterator, Awaitable
-from contextlib import AsyncExitStack, asynccontextmanager, closing
-from dataclasses import dataclass
+from contextlib import closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 import pytest
 
-from raftfs import AsyncClient, Node, NodeConfig
+from raftfs import AsyncClient, Node
 from raftfs.client.api.admin.cluster import reasons_not_to_stop
 from raftfs.client.doctor import diagnose
 from raftfs.client.options import Options
-from raftfs.config import FrontendConfig
 from raftfs.interfaces.s3.auth.access_keys import AccessKeyCache
 from raftfs.interfaces.s3.server import S3Config, S3Server
-from raftfs.server.frontend.app import Frontend
 from tests.support.polling import until
-from tests.support.ports import free_address
-from tests.support.slow_network import MBIT, SlowNetwork
+from tests.support.slow_cluster import SlowNetworkCluster, slow_network_cluster
+from tests.support.slow_network import MBIT
 
-T = TypeVar("T")
 MIB = 2**20
-NAMES = ("n1", "n2", "n3")
-
-
-@dataclass
-class SlowNetworkCluster:
-    network: SlowNetwork
-    nodes: dict[str, Node]
-    stops: dict[str, AsyncExitStack]
-    frontend: str
-    client: AsyncClient
-
-    @property
-    def leader(self) -> str:
-        return next(name for name, node in self.nodes.items() if node.service.cluster.is_leader)
-
-    @property
-    def followers(self) -> list[str]:
-        return [name for name in self.nodes if name != self.leader]
-
-    async def stop(self, name: str) -> None:
-        await self.stops[name].aclose()
-        del self.nodes[name]
-
-    async def run_with_stable_leader(self, work: Awaitable[T]) -> T:
-        """Await ``work``, and assert that the leader did not change and reached all members most of the time."""
-        cluster, task, samples = self.nodes[self.leader].service.cluster, asyncio.ensure_future(work), list[bool]()
-        term = (await cluster.status()).term
-        while not (await asyncio.wait([task], timeout=0.5))[0]:
-            samples.append(all(member.reachable for member in (await cluster.status()).members))
-        result = task.result()
-        assert (await cluster.status()).term == term
-        assert samples.count(False) <= len(samples) / 4
-        return result
-
-
-@asynccontextmanager
-async def cluster_of_three(
-    directory: Path, *, cannot_dial: str = "", **options: Any
-) -> AsyncIterator[SlowNetworkCluster]:
-    listen, urls = {name: free_address() for name in NAMES}, {name: f"http://{free_address()}" for name in NAMES}
-    async with SlowNetwork(listen) as network, AsyncExitStack() as stack:
-        network.cannot_dial.add(cannot_dial)
-        members = [{"id": name, "peer": network.addresses[name], "url": urls[name]} for name in NAMES]
-        nodes, stops = {}, {name: await stack.enter_async_context(AsyncExitStack()) for name in NAMES}
-        for name in NAMES:
-            config = NodeConfig(
-                id=name,
-                cluster_id="c",
-                data_dir=directory / name,
-                members=members,
-                peer_listen=listen[name],
-                reserve_bytes=0,
-                **options,
-            )
-            nodes[name] = await stops[name].enter_async_context(Node(config))
-        frontend = await stack.enter_async_context(
-            Frontend(FrontendConfig(listen=free_address(), nodes=[*urls.values()]))
-        )
-        client = await stack.enter_async_context(AsyncClient(frontend.url))
-        await client.write("/first", b"", timeout=120)
-        yield SlowNetworkCluster(network, nodes, stops, frontend.url, client)
 
 
 def assert_sent_once(cluster: SlowNetworkCluster, size: int) -> None:
@@ -100,7 +34,7 @@ def assert_sent_once(cluster: SlowNetworkCluster, size: int) -> None:
 @pytest.mark.parametrize("direct", [True, False], ids=["to the leader", "through the frontend"])
 async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path, direct: bool) -> None:
     data = os.urandom(6 * MIB)
-    async with cluster_of_three(tmp_path, request_deadline_s=3) as cluster:
+    async with slow_network_cluster(tmp_path, request_deadline_s=3) as cluster:
         cluster.network.limit(20 * MBIT)
         async with AsyncClient(cluster.frontend, deadline_s=3, attempt_s=3, direct=direct) as client:
             await cluster.run_with_stable_leader(client.write("/large", data))
@@ -111,7 +45,7 @@ async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path,
 @pytest.mark.deep
 async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(12 * MIB)
-    async with cluster_of_three(tmp_path, backfill_period_s=0.2) as cluster:
+    async with slow_network_cluster(tmp_path, backfill_period_s=0.2) as cluster:
         slow = cluster.followers[0]
         cluster.network.limit(MBIT, slow)
         await cluster.client.write("/large", data)
@@ -123,7 +57,7 @@ async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp
 
 @pytest.mark.deep
 async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -> None:
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         cluster.network.round_trip_s = 0.3
         await cluster.client.write("/new", b"new")
         async with AsyncClient(cluster.nodes[cluster.followers[0]].url, direct=False) as client:
@@ -132,7 +66,7 @@ async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -
 
 @pytest.mark.deep
 async def test_member_that_cannot_open_connections_is_reported(tmp_path: Path) -> None:
-    async with cluster_of_three(tmp_path, cannot_dial="n3") as cluster:
+    async with slow_network_cluster(tmp_path, cannot_dial="n3") as cluster:
         status = await cluster.client.admin.cluster.status()
         while not all(member.reachable for member in status.members):
             status = await cluster.client.admin.cluster.status()
@@ -151,7 +85,7 @@ async def test_member_that_cannot_open_connections_is_reported(tmp_path: Path) -
 async def test_large_puts_over_slow_links_send_each_chunk_once(
     tmp_path: Path, mbit: int, round_trip_s: float, files: int, mib: int, ack: Any
 ) -> None:
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         cluster.network.limit(mbit * MBIT)
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(mib * MIB), ack=ack) for number in range(files)]
@@ -165,7 +99,7 @@ async def test_large_puts_over_slow_links_send_each_chunk_once(
 @pytest.mark.deep
 async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(40 * MIB)
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         secret = await cluster.client.admin.tokens.create("key", ["admin:/"], s3=True)
         await cluster.client.mkdir("/bucket")
         cluster.network.limit(20 * MBIT)
@@ -189,7 +123,7 @@ async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_pat
 @pytest.mark.parametrize("are_all_slow", [True, False])
 async def test_slow_owner_is_substituted_only_by_a_faster_member(tmp_path: Path, are_all_slow: bool) -> None:
     data = os.urandom(48 * MIB)
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         await cluster.client.admin.cluster.wait()
         await cluster.client.admin.cluster.place(copies=2)
         slow = cluster.followers[0]
@@ -206,7 +140,7 @@ async def test_slow_owner_is_substituted_only_by_a_faster_member(tmp_path: Path,
 @pytest.mark.deep
 async def test_put_resumes_on_the_next_leader(tmp_path: Path) -> None:
     data = os.urandom(24 * MIB)
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         cluster.network.limit(20 * MBIT)
         put = asyncio.create_task(cluster.client.write("/large", data))
         await until(lambda: cluster.network.received_bytes(cluster.followers[0]) > 6 * MIB)
@@ -218,7 +152,7 @@ async def test_put_resumes_on_the_next_leader(tmp_path: Path) -> None:
 @pytest.mark.deep
 @pytest.mark.parametrize("round_trip_s", [0.02, 0.3])
 async def test_large_log_entries_do_not_cause_an_election(tmp_path: Path, round_trip_s: float) -> None:
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         cluster.network.limit(2 * MBIT)
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(30_000)) for number in range(30)]
@@ -227,7 +161,7 @@ async def test_large_log_entries_do_not_cause_an_election(tmp_path: Path, round_
 
 @pytest.mark.deep
 async def test_high_latency_members_elect_a_new_leader(tmp_path: Path) -> None:
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         cluster.network.round_trip_s = 0.3
         await cluster.client.write("/before", b"")
         await cluster.stop(cluster.leader)
@@ -237,7 +171,7 @@ async def test_high_latency_members_elect_a_new_leader(tmp_path: Path) -> None:
 @pytest.mark.deep
 async def test_read_fetches_missing_chunks_over_a_slow_link(tmp_path: Path) -> None:
     data = os.urandom(9 * MIB + 1)  # every chunk is too large for a batch, whose transfer a read does not share
-    async with cluster_of_three(tmp_path) as cluster:
+    async with slow_network_cluster(tmp_path) as cluster:
         away = cluster.followers[0]
         config = cluster.nodes[away].config
         await cluster.stop(away)

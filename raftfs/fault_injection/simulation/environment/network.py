@@ -36,6 +36,7 @@ _REJECTED_REDIAL_S = 1.0
 _MIN_GAP_S = 1e-6  # the minimum time between two messages on a connection, which fixes their order
 _SMALL_MESSAGE_BYTES = 64
 _POLL_INTERVAL_S = 0.1
+_LINK_BYTES_PER_S = 125e6  # only reported, because chunks are relayed on measured links
 _TCP_TIMEOUT_S = 10.0  # how long a sender waits for TCP acknowledgements
 
 _IN_FLIGHT_OUTCOMES = {
@@ -339,12 +340,14 @@ class SimNetwork:
         response: asyncio.Future[bytes],
     ) -> None:
         try:
-            result: bytes | RaftfsError = await target.handlers[kind](source.name, memoryview(payload))
+            result: bytes | RaftfsError = bytes(await target.handlers[kind](source.name, memoryview(payload)))
         except RaftfsError as error:
             result = error
         except Exception as error:
             result = RaftfsError(f"internal error: {type(error).__name__}")  # as PeerRpcServer reports it
         await self._wait_until_reachable(target.name, source.name)
+        if kind == "chunk.pull" and isinstance(result, bytes) and result:
+            self.loop.event_counts["chunk: relayed"] += 1
         when = self.loop.now_s + self.latency_s(target.name, source.name)
         self.loop.call_at_loop_time(when, resolve_future, response, result, context=source.process.context)
 
@@ -437,7 +440,7 @@ class SimTransport:
         return None if self.connected(peer) else "not connected"
 
     def link_state(self, peer: str) -> BulkTransferState:
-        return BulkTransferState()
+        return BulkTransferState(bytes_per_s=_LINK_BYTES_PER_S, can_relay=self.connected(peer))
 
     def entry_budget_bytes(self, peer: str) -> int:
         return PEER_FRAME_BYTES_MAX
@@ -454,6 +457,9 @@ class SimTransport:
                 return await self._network.send_rpc(self, peer, kind, body)
         except TimeoutError:
             raise Unavailable(f"{peer} did not answer in {timeout_s:g} s") from None
+
+    async def request_view(self, peer: str, kind: str, payload: bytes, *, timeout_s: float) -> memoryview:
+        return memoryview(await self.request(peer, kind, payload, timeout_s=timeout_s))
 
     def on_outgoing_closed(self, wire: SimConnection) -> None:
         if self.outgoing.get(wire.target.name) is wire:

@@ -42,6 +42,7 @@ class NodeMetrics(Collector):
         for name, text, value in (
             ("chunks_damaged", "Chunks found corrupt on this node", chunks.corrupt),
             ("chunks_repaired", "Corrupt chunks repaired from another member or by a new upload", chunks.repaired),
+            ("chunks_relayed", "New chunks received from another follower instead of the leader", chunks.relayed),
             ("chunks_fetched", "Missing chunks fetched from other members", chunks.fetched),
             ("chunks_fetched_bytes", "Bytes of missing chunks fetched from other members", chunks.fetched_bytes),
             ("contents_repaired", "Small files repaired from another member", self._service.repair.repaired_count),

@@ -43,7 +43,10 @@ def parse_write_options(request: Request) -> WriteOptions:
     # With a complete body, the remaining time bounds the whole write; otherwise the full timeout bounds each step.
     timeout_s = max(0.01, request.remaining_s()) if request.body.is_complete else request.timeout_s
     return WriteOptions(
-        parse_idempotency_key(request.headers) or request.spare_key, timeout_s, request.query.get("ack") or "quorum"
+        parse_idempotency_key(request.headers) or request.spare_key,
+        timeout_s,
+        request.query.get("ack") or "quorum",
+        origin=request.peer.address,
     )
 
 

@@ -29,9 +29,15 @@ class BulkTransferState(NamedTuple):
     """size of this node's requests that are waiting to be sent"""
     queued_s: float = 0.0
     """estimated time to send them"""
+    can_relay: bool = False
+    """whether the member is connected, and its release relays chunks"""
+    host: str = ""
+    """the member's IP address"""
 
     @classmethod
-    def from_connections(cls, own: PacedConnection, others: Iterable[PacedConnection]) -> Self:
+    def from_connections(
+        cls, own: PacedConnection, others: Iterable[PacedConnection], *, can_relay: bool, host: str
+    ) -> Self:
         """Summarize the bulk connections with a member. ``own`` is the connection that this node opened."""
         connections = [own, *others]
         measured_s, bytes_per_s = max(connection.throughput for connection in connections)
@@ -41,6 +47,8 @@ class BulkTransferState(NamedTuple):
             bytes_per_s if is_recent else None,
             own.queued_bytes,
             own.queued_bytes / own.window.bytes_per_s,
+            can_relay,
+            host,
         )
 
 

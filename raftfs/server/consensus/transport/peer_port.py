@@ -46,7 +46,7 @@ log = logging.getLogger(__name__)
 Channel = Literal["raft", "bulk", "control"]
 _CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
 _CONTROL_REQUESTS: Final = frozenset(
-    {"status", "scrub", "cache", "locks.recalls", clone_detection.LIVENESS_REQUEST}
+    {"status", "scrub", "cache", "locks.recalls", "chunk.progress", clone_detection.LIVENESS_REQUEST}
 )  # small, and handled immediately
 _ORDERED_MESSAGES: Final = (m.Append, m.StateSnapshotRequired, m.TimeoutNow)  # all others overtake queued entries
 _QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # may be queued on a connection, however slow it is
@@ -108,6 +108,8 @@ class PeerWelcome(msgspec.Struct, frozen=True):
     """whether the receiver is rejected, and not merely as a new member that is about to be added"""
     dials_elsewhere: bool = False
     """whether the receiver is accepted, but the sender does not know it by the address in its hello"""
+    can_relay: bool = False
+    """whether the sender supports the requests that relay chunks"""
 
 
 class _Peer(msgspec.Struct):
@@ -134,6 +136,10 @@ class _Peer(msgspec.Struct):
     """whether the last connection attempt was rejected for a reason that waiting does not remove"""
     dials_elsewhere: bool = False
     """as in its last ``PeerWelcome``"""
+    can_relay: bool = False
+    """as in its last ``PeerWelcome``"""
+    host: str = ""
+    """the IP address at which it was last reached"""
     empty_directory_uuid: str = ""
     """UUID of the data directory that the last connection attempt found at its address, if that had no data"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
@@ -344,7 +350,10 @@ class PeerTransport:
         if found is None or found.bulk is None:
             return BulkTransferState()
         return BulkTransferState.from_connections(
-            found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else []
+            found.bulk.connection,
+            [found.incoming["bulk"]] if "bulk" in found.incoming else [],
+            can_relay=found.can_relay,
+            host=found.host,
         )
 
     def outage_reason(self, peer: str) -> str | None:
@@ -365,6 +374,12 @@ class PeerTransport:
     ) -> bytes:
         """Send a bulk request to a member and return the response. Raises the error of the member's handler, or
         Unavailable if there is no connection, it breaks, or no data moves for ``timeout_s``."""
+        return bytes(await self.request_view(peer, kind, payload, timeout_s=timeout_s))
+
+    async def request_view(
+        self, peer: str, kind: str, payload: bytes | Sequence[bytes | bytearray | memoryview], *, timeout_s: float
+    ) -> memoryview:
+        """Like ``request``, but a long response is not copied, so a chunk stays aligned for direct I/O."""
         found = self._peers.get(peer)
         client = None if found is None else (found.control if kind in _CONTROL_REQUESTS else None) or found.bulk
         if client is None:
@@ -480,6 +495,7 @@ class PeerTransport:
             paced=True,
             url=None if own is None else own.url,
             dials_elsewhere=hello.peer not in (None, *self.addresses.peers_to_dial(member)),
+            can_relay=True,
         )
         connection.send(msgspec.msgpack.encode(welcome))
         peer.guard.add_connection(connection, hello.instance, dialed=False)
@@ -629,6 +645,8 @@ class PeerTransport:
         peer.rejection = reason
         peer.needs_operator = welcome.needs_operator
         peer.dials_elsewhere = welcome.dials_elsewhere
+        peer.can_relay = welcome.can_relay
+        peer.host = _remote_host(connection)
         if reason is not None or self._peers.get(peer.id) is not peer:
             connection.abort()
             return None

@@ -25,7 +25,7 @@ from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 log = logging.getLogger(__name__)
 
 Header = TypeVar("Header")
-RequestHandler = Callable[[str, memoryview], Awaitable[bytes]]
+RequestHandler = Callable[[str, memoryview], Awaitable[bytes | memoryview]]
 """``handler(peer id, payload) -> payload``"""
 
 _HEADER_LENGTH: Final = struct.Struct(">H")
@@ -51,13 +51,13 @@ class PeerRpcClient:
     def __init__(self, peer: str, connection: PacedConnection, *, immediate: bool = False) -> None:
         self._peer = peer
         self.connection = connection
-        self._pending = PendingAnswers[bytes]()
+        self._pending = PendingAnswers[memoryview]()
         self._now = asyncio.get_running_loop().time
         self._adaptive_timeout = AdaptiveTimeout(self._now) if immediate else None
         self._timed_request: tuple[int, float] | None = None  # (number, start time) of the request being timed
         connection.on_frame = self._on_frame
 
-    async def request(self, kind: str, parts: list[FramePart], *, timeout_s: float) -> bytes:
+    async def request(self, kind: str, parts: list[FramePart], *, timeout_s: float) -> memoryview:
         """Send a request and return the response. Raises Unavailable after ``timeout_s`` without progress. So that a
         slow link causes no timeout, progress includes sending this request or earlier frames, and receiving any
         data."""
@@ -97,7 +97,7 @@ class PeerRpcClient:
             )  # even if the request has timed out
             self._timed_request = None
         error = None if header.code is None else errors.BY_CODE.get(header.code, errors.RaftfsError)(header.detail)
-        self._pending.resolve(header.number, bytes(payload) if error is None else error)
+        self._pending.resolve(header.number, payload if error is None else error)
 
 
 class PeerRpcServer:

@@ -14,6 +14,7 @@ from raftfs.common.net.decoding import UNDECODABLE
 from raftfs.errors import ChunkUnavailable, RaftfsError
 from raftfs.server.chunks import DIGEST_BYTES, hash_chunk
 from raftfs.server.service.chunk_replication.peer_health import PeerHealth
+from raftfs.server.service.chunk_replication.relay.receiver import RelayReceiver
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state.commands import ChunkRef
 
@@ -26,7 +27,8 @@ _batch_decoder: Final = msgspec.msgpack.Decoder(list[bytes])
 class ChunkFetcher:
     """Fetches chunks from peers. Prefers responsive peers, then peers that should have the chunk, then fast links."""
 
-    def __init__(self, context: ServiceContext, health: PeerHealth) -> None:
+    def __init__(self, context: ServiceContext, health: PeerHealth, relay: RelayReceiver) -> None:
+        self._relay = relay
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader
         self._transport, self._workers, self._health = context.transport, context.workers, health
 
@@ -78,8 +80,9 @@ class ChunkFetcher:
     async def filter_not_in_flight(self, refs: list[ChunkRef]) -> list[ChunkRef]:
         """Return the chunks that the leader is not already sending to this node. With a slow link or disk, chunks
         arrive long after the log entries that reference them."""
+        refs = [ref for ref in refs if ref.digest not in self._relay.ordered]
         leader = self._consensus.leader_id
-        if leader is None or not self._health.links.may_have_trailing_transfers(leader):
+        if leader is None or not self._health.links.may_have_trailing_transfers():
             return refs
         flags = b""
         for start in range(0, len(refs), limits.BACKFILL_FETCH_CHUNKS):

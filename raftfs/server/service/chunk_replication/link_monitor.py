@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -32,13 +33,41 @@ class LinkMonitor:
         self._waits: dict[Callable[[], float], float] = {}  # last-progress callback of each wait → its start time
         # Keyed by ``ack_all``: a write that needs the slowest member must not block writes that do not need it.
         self._admission_locks = {False: asyncio.Lock(), True: asyncio.Lock()}
+        self._relayed_s: dict[str, float] = {}  # member → when it last reported bytes from a relay
+        self._relayed_rates: dict[str, float | None] = {}  # member → bytes per second in that report
+        self._relay_waits = Counter[tuple[str, str]]()  # (member, first of its chain) → chunks that it waits for
 
     def __repr__(self) -> str:
         return f"<LinkMonitor, {len(self._waits)} waits>"
 
     def last_activity_s(self, members: Iterable[str]) -> float:
-        """Return the event loop time at which bytes last moved between this node and any of the members."""
-        return max((self._transport.link_state(member).last_activity_s for member in members), default=-math.inf)
+        """Return the event loop time at which bytes last moved between this node and any of the members, directly or
+        through a relay."""
+        latest_s = -math.inf
+        for member in members:
+            direct_s = self._transport.link_state(member).last_activity_s
+            latest_s = max(latest_s, direct_s, self._relayed_s.get(member, -math.inf))
+        return latest_s
+
+    def record_relay_progress(self, member: str, bytes_per_s: float | None) -> None:
+        self._relayed_s[member] = self._now()
+        self._relayed_rates[member] = bytes_per_s
+
+    @contextmanager
+    def track_relay_wait(self, member: str, first: str) -> Iterator[None]:
+        """Register the ``with`` block as a chunk for the member that takes the link to ``first``."""
+        self._relay_waits[member, first] += 1
+        try:
+            yield
+        finally:
+            self._relay_waits[member, first] -= 1
+
+    def _bytes_per_s(self, member: str) -> float:
+        """Return the recent rate of transfers to the member; infinite if it is unknown."""
+        rate = self._transport.link_state(member).bytes_per_s
+        if rate is None and self._now() - self._relayed_s.get(member, -math.inf) < _TRAILING_S_MAX:
+            rate = self._relayed_rates[member]
+        return rate or math.inf
 
     @contextmanager
     def track_transfer_wait(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
@@ -71,7 +100,7 @@ class LinkMonitor:
 
     def is_link_slow(self, member: str) -> bool:
         """Return True if sending a chunk to the member takes longer than the timeout for unresponsive members."""
-        return (self._transport.link_state(member).bytes_per_s or math.inf) < _SLOW_LINK_BYTES_PER_S
+        return self._bytes_per_s(member) < _SLOW_LINK_BYTES_PER_S
 
     def members_with_slow_link(self) -> list[str]:
         return [*filter(self.is_link_slow, self._peers())]
@@ -83,15 +112,18 @@ class LinkMonitor:
         }
         best = max(rates.values(), default=0.0)
         # Slow links often share one bottleneck, which they divide unevenly for a while.
-        threshold = min(best / _OUTPACED_FACTOR / (2 if best < _SLOW_LINK_BYTES_PER_S else 1), _SLOW_LINK_BYTES_PER_S)
+        factor: float = _OUTPACED_FACTOR * (2 if best < _SLOW_LINK_BYTES_PER_S else 1)
+        # A relay has this node's link to itself, whereas the other rates may date from a transfer to all members.
+        factor *= max(1, len(rates) / 2)
+        threshold = min(best / factor, _SLOW_LINK_BYTES_PER_S)
         return {peer for peer, rate in rates.items() if rate < threshold}
 
     def is_link_active(self, member: str) -> bool:
         return self._now() - self.last_activity_s([member]) < _ACTIVITY_WINDOW_S
 
-    def may_have_trailing_transfers(self, member: str) -> bool:
-        """Return True if chunks from the member may still be under way, or waiting for this node's disk."""
-        return self._now() - self.last_activity_s([member]) < _TRAILING_S_MAX
+    def may_have_trailing_transfers(self) -> bool:
+        """Return True if chunks from the leader or a relay may still be under way, or waiting for this node's disk."""
+        return self._now() - self.last_activity_s(self._peers()) < _TRAILING_S_MAX
 
     def is_link_slow_and_active(self, member: str) -> bool:
         return self.is_link_active(member) and self.is_link_slow(member)
@@ -107,7 +139,7 @@ class LinkMonitor:
 
     def background_transfer_bytes_max(self, member: str) -> float:
         """Return how many bytes may be in flight to a member for writes that have already succeeded."""
-        bytes_per_s = self._transport.link_state(member).bytes_per_s or math.inf
+        bytes_per_s = self._bytes_per_s(member)
         return min(max(bytes_per_s * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES), limits.PEER_BYTES_TRAILING_MAX)
 
     async def wait_for_bandwidth(self, *, ack_all: bool) -> None:
@@ -124,11 +156,17 @@ class LinkMonitor:
 
     def _is_congested(self, ack_all: bool) -> bool:
         voters = self._consensus.configuration.voters
-        links = [self._transport.link_state(peer) for peer in voters - {self._me} if self._transport.connected(peer)]
-        backed_up = [link for link in links if link.queued_bytes > limits.CHUNK_BYTES and link.queued_s > _QUEUED_S_MAX]
-        if not any(self._now() - link.last_activity_s < _ACTIVITY_WINDOW_S for link in backed_up):
+        peers = [peer for peer in voters - {self._me} if self._transport.connected(peer)]
+        backed_up = set(filter(self._is_backed_up, peers))
+        if not any(map(self.is_link_active, backed_up)):
             return False  # if no bytes move, let the write time out
-        return ack_all or len(links) - len(backed_up) < len(voters) // 2
+        # The link to a member behind a relay is idle, but its chunks wait in the relay's queue.
+        backed_up |= {peer for peer in peers for first in backed_up if self._relay_waits[peer, first]}
+        return ack_all or len(peers) - len(backed_up) < len(voters) // 2
+
+    def _is_backed_up(self, peer: str) -> bool:
+        link = self._transport.link_state(peer)
+        return link.queued_bytes > limits.CHUNK_BYTES and link.queued_s > _QUEUED_S_MAX
 
     def _peers(self) -> list[str]:
         return [member.id for member in self._consensus.configuration.members if member.id != self._me]

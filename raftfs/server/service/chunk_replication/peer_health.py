@@ -39,11 +39,14 @@ class PeerHealth:
 
     def unhealthy_members(self) -> set[str]:
         """Return the members that should get no new chunks now: the unresponsive and the full ones."""
+        return self.full_members() | self.unresponsive_members()
+
+    def full_members(self) -> set[str]:
         now_s = asyncio.get_running_loop().time()
         full = {member for member, until_s in self._full_until_s.items() if until_s > now_s}
         if self._store.full:
             full.add(self._me)
-        return full | self.unresponsive_members()
+        return full
 
     def unresponsive_members(self) -> set[str]:
         """Return the members that are disconnected, were recently silent, or have a much slower link than others."""

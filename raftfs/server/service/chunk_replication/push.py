@@ -20,6 +20,7 @@ from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import encode_chunk_batch, parse_digests
+from raftfs.server.service.chunk_replication.relay.sender import Leg, RelaySender
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.service.context import ServiceContext
 
@@ -40,6 +41,7 @@ class _PushState(msgspec.Struct, eq=False):
     quorum: WriteQuorum
     retry: Callable[[], bool]  # whether to retry a peer after a failure
     grouped: bool  # more chunks follow and may share an fsync with these
+    origin: str | None  # the host that uploads the chunks
     tasks: dict[asyncio.Task[None], tuple[str, int]] = msgspec.field(default_factory=dict)  # → member, bytes
     changed: asyncio.Event = msgspec.field(default_factory=asyncio.Event)  # set when a member succeeds or fails
     errors: dict[str, str] = msgspec.field(default_factory=dict)  # member → error detail
@@ -72,6 +74,7 @@ class ChunkPusher:
         # Peer of an older release without ``chunk.add`` → time until which that request is not tried again.
         self._ungrouped_until_s: dict[str, float] = {}
         self.health = health
+        self.relay = RelaySender(context, health, self._send_semaphores)
         self._records_replicas = False  # cached, because the data format never decreases
         self._members_with_open_group: set[str] = set()  # their fsync groups may be waiting for more chunks
         self._chunks_in_group = 0  # chunks sent since those groups opened
@@ -93,6 +96,7 @@ class ChunkPusher:
         retry: Callable[[], bool],
         timeout_s: float,
         grouped: bool = False,
+        origin: str | None = None,
     ) -> PushResult:
         """Make chunks durable on the members that ``goal`` requires (see ``QuorumGoal``). The caller must have just
         computed the digests, and a batch must consist of small chunks. With ``grouped``, more chunks will follow and
@@ -103,7 +107,7 @@ class ChunkPusher:
         Unavailable if the quorum is not reached and no bytes have moved for ``timeout_s``. Both mean "not applied".
         """
         quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
-        put = _PushState(chunks, quorum, retry, grouped)
+        put = _PushState(chunks, quorum, retry, grouped, origin)
         try:
             with self.health.links.track_transfer_wait(put.pending_members) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
@@ -138,8 +142,11 @@ class ChunkPusher:
         quorum, loop, started_s = put.quorum, asyncio.get_running_loop(), 0.0
         while True:
             unhealthy = self.health.unhealthy_members() | put.errors.keys() if quorum.allows_substitutes else ()
-            for member, digests in quorum.choose_targets(unhealthy).items():
-                self._start_transfer(put, member, put.select_chunks(digests))
+            targets = quorum.choose_targets(unhealthy)
+            peers = [member for member in targets if member != self._me]
+            legs = self.relay.plan(put.chunks, peers, grouped=put.grouped, origin=put.origin)
+            for member, digests in targets.items():
+                self._start_transfer(put, member, put.select_chunks(digests), legs.get(member))
             if not started_s:
                 started_s = loop.time()
                 if quorum.is_sharded:
@@ -177,13 +184,15 @@ class ChunkPusher:
             outcome="not_applied",
         )
 
-    def _start_transfer(self, put: _PushState, member: str, chunks: ChunksByDigest) -> None:
-        work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks)
+    def _start_transfer(self, put: _PushState, member: str, chunks: ChunksByDigest, leg: Leg | None) -> None:
+        work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks, leg)
         task = self._background.spawn(work, f"{len(chunks)} chunks to {member}")
         put.tasks[task] = member, sum(map(len, chunks.values()))
         task.add_done_callback(lambda _: put.changed.set())
         self._in_flight[member][task] = chunks
         task.add_done_callback(self._in_flight[member].pop)
+        if leg is not None:  # even if the task is cancelled, the next member must not wait for ever
+            task.add_done_callback(lambda _: leg.released.set())
 
     async def _on_in_flight_query(self, peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node is sending the chunk to the peer, otherwise 0."""
@@ -247,13 +256,19 @@ class ChunkPusher:
             return
         put.quorum.record_stored(self._me, chunks, started)
 
-    async def _put_on_peer(self, put: _PushState, peer: str, chunks: ChunksByDigest) -> None:
+    async def _put_on_peer(self, put: _PushState, peer: str, chunks: ChunksByDigest, leg: Leg | None) -> None:
         backoff = Backoff(limits.CHUNK_RETRY_S_MIN, limits.CHUNK_RETRY_S_MAX)
+        size = sum(map(len, chunks.values()))
         while True:
             try:
-                async with self._send_semaphores[peer].hold(sum(map(len, chunks.values()))):
-                    started = self._clock.monotonic()
-                    await self._send_to_peer(peer, chunks, grouped=put.grouped)
+                started = None
+                if leg is not None:
+                    started = await self.relay.store(leg, chunks[leg.digest])
+                if started is None:
+                    async with self._send_semaphores[peer].hold(size):
+                        started = self._clock.monotonic()
+                        await self._send_to_peer(peer, chunks, grouped=put.grouped)
+                self.relay.record_stored(peer, size)
                 put.quorum.record_stored(peer, chunks, started)
                 put.errors.pop(peer, None)
                 self._counters.sent += len(chunks)
@@ -266,6 +281,7 @@ class ChunkPusher:
                 if put.settled or peer in put.full or not put.retry():
                     return
                 put.changed.set()
+            leg = None  # retries are direct
             await backoff.sleep()
 
     async def put_on_member(self, member: str, digest: bytes, data: bytes) -> None:

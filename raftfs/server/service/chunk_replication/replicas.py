@@ -18,6 +18,7 @@ from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import ChunkRequestHandlers
 from raftfs.server.service.chunk_replication.push import ChunkPusher
+from raftfs.server.service.chunk_replication.relay.receiver import RelayReceiver
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.lru import ChunkCache, lru_put
 from raftfs.server.state.commands import ChunkRef
@@ -37,7 +38,7 @@ class Replicas(CorruptChunkTracker):
         groups = self._groups = GroupCommit(store, context.writers, context.background)
         health = PeerHealth(context, store)
         self.pusher = ChunkPusher(context, groups, health, self.counters)
-        self.fetcher = ChunkFetcher(context, health)
+        self.fetcher = ChunkFetcher(context, health, RelayReceiver(context, store, groups, self.counters))
         self._chunk_cache = ChunkCache(context.config.chunk_memory_bytes)
         self._recent_range_digests: dict[bytes, None] = {}
         self._block_repairs = asyncio.Semaphore(limits.CHUNK_TRANSFERS_AT_ONCE_MAX)

@@ -99,6 +99,7 @@ class ChunkSender:
                 retry=lambda: not ack_all and self._consensus.is_leader,
                 timeout_s=self._proposer.timeout_s(write.timeout_s),
                 grouped=grouped,
+                origin=write.origin,
             )
 
     async def resend_if_old(self, copies: PushResult, resend: Resend) -> PushResult:
