@@ -155,6 +155,7 @@ def format_text_report(report: Report) -> str:
     lines.append(f"operations: {counts}; responses to individual attempts: {report.answers}")
     counts = ", ".join(f"{report.outcomes.get(f'S3 {kind}', 0)} {kind}" for kind in ("ok", "fail"))
     lines.append(f"S3 reads: {counts}; local reads, and reasons for the others: {report.local_reads}")
+    lines.append(f"relayed chunks: {report.relayed_chunks}")
     lines.append(
         f"{report.terms} terms, {report.snapshots} state snapshots installed, {report.states_compared} state "
         f"comparisons, {report.parts} parts of the history checked"

@@ -28,6 +28,7 @@ from raftfs.fault_injection.nemesis.machine import (
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.open_files import STORED, small_parts
 from raftfs.fault_injection.nemesis.operations import FRAMED, ClientResults
+from raftfs.fault_injection.nemesis.relayed_chunks import find_unstored_chunks
 from raftfs.fault_injection.nemesis.schedule import (
     DEFAULT_KINDS,
     FULL_DISK_KINDS,
@@ -37,7 +38,7 @@ from raftfs.fault_injection.nemesis.schedule import (
     generate_schedule,
 )
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, SMALL_LOG_OPTIONS, ServerProcesses
-from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
+from raftfs.fault_injection.nemesis.trial import RECOVERY_S_MAX, FaultTrial, Report
 from raftfs.fault_injection.slow_disk import SlowDisk
 
 _FAULT_TAIL_S_MAX: Final = 600.0
@@ -180,6 +181,9 @@ class _NemesisTrial(FaultTrial):
     async def heal_faults(self) -> None:
         await to_thread(self._network.heal)
 
+    async def find_durability_problems(self) -> list[str]:
+        return await find_unstored_chunks(self.servers, RECOVERY_S_MAX)
+
     async def find_leaks(self) -> list[str]:
         data_dirs = {node: self.servers.data_dir(node) for node in self.servers.nodes}
         return await wait_until_no_leaks(data_dirs, _CLEANUP_S_MAX)
@@ -201,6 +205,12 @@ class _NemesisTrial(FaultTrial):
             found.append("no open file was stored")
         if self._options.duration_s >= _OPEN_FILE_RUN_S_MIN and not results.responses[FRAMED]:
             found.append("no write was sent as a frame")
+        if (
+            self._options.duration_s >= _OPEN_FILE_RUN_S_MIN
+            and self._options.nodes > 2
+            and not self.report.relayed_chunks
+        ):
+            found.append("no chunk was relayed")
         if missing := {fault.kind for fault in self._faults} - set(self.report.faults):
             found.append(f"these faults were scheduled but not injected: {', '.join(sorted(missing))}")
         return found

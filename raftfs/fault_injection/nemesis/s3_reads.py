@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
-import re
-import ssl
 import time
-from collections import Counter
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -23,8 +18,6 @@ from raftfs.interfaces.s3.auth.signature_v4 import sign_request
 ACCESS_KEY: Final = "nemesis"
 _HEAD_CHANCE: Final = 0.25
 _RECONNECT_CHANCE: Final = 0.03  # a connection stays with one worker
-_POLL_S: Final = 1.0
-_LOCAL_READS_SAMPLE: Final = re.compile(r'^raftfs_local_reads_total\{.*result="(\w+)".*\} (\S+)$', re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -93,35 +86,3 @@ def _parse_response(path: str, response: aiohttp.ClientResponse, body: bytes) ->
     if isinstance(value, str) and value != labeled:
         return bodies.CorruptBody(f"the bytes of write {value} with the metadata of write {labeled}")
     return value
-
-
-class LocalReadCounter:
-    """Sums the nodes' ``raftfs_local_reads_total`` by result, except what a node counts just before it dies."""
-
-    def __init__(self, node_urls: Mapping[str, str], tls: ssl.SSLContext | bool, headers: Mapping[str, str]) -> None:
-        self._tls = tls
-        self._headers = headers
-        self._node_urls = node_urls
-        self._last_values: Counter[tuple[str, str]] = Counter()  # by node and result
-        self.totals: Counter[str] = Counter()
-
-    async def run(self) -> None:
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=_POLL_S)) as session:
-            while True:
-                await asyncio.gather(*(self._poll(session, node) for node in self._node_urls))
-                await asyncio.sleep(_POLL_S)
-
-    async def _poll(self, session: aiohttp.ClientSession, node: str) -> None:
-        with suppress(aiohttp.ClientError, TimeoutError):
-            async with session.get(
-                f"{self._node_urls[node]}/metrics", headers=self._headers, ssl=self._tls
-            ) as response:
-                self.add(node, await response.text())
-
-    def add(self, node: str, metrics: str) -> None:
-        for result, text in _LOCAL_READS_SAMPLE.findall(metrics):
-            value = int(float(text))
-            last = self._last_values[node, result]
-            has_restarted = value < last
-            self.totals[result] += value if has_restarted else value - last
-            self._last_values[node, result] = value

@@ -14,9 +14,10 @@ from raftfs.common.thread_pool import to_thread
 from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, find_revision_violations
 from raftfs.fault_injection.nemesis.clients import Workload
+from raftfs.fault_injection.nemesis.metric_totals import MetricTotals
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.operations import ClientResults
-from raftfs.fault_injection.nemesis.s3_reads import ACCESS_KEY, LocalReadCounter, S3Gateways
+from raftfs.fault_injection.nemesis.s3_reads import ACCESS_KEY, S3Gateways
 from raftfs.fault_injection.nemesis.servers import ServerProcesses
 
 RECOVERY_S_MAX: Final = 60.0
@@ -50,6 +51,7 @@ class Report:
     folder: str | None = None
     snapshots: int = 0
     local_reads: dict[str, int] = field(default_factory=dict)
+    relayed_chunks: int = 0
 
     def as_json(self) -> dict[str, Any]:
         return asdict(self)
@@ -64,9 +66,7 @@ class FaultTrial(ABC):
     def __init__(self, report: Report, servers: ServerProcesses, workload: Workload) -> None:
         self.report, self.servers, self.workload = report, servers, workload
         self.observer = ClusterObserver(servers)
-        self._local_reads = LocalReadCounter(
-            {node: servers.urls[node] for node in servers.peers}, servers.tls, servers.headers
-        )
+        self._metrics = MetricTotals({node: servers.urls[node] for node in servers.peers}, servers.tls, servers.headers)
         self.is_aborted = False
         """True if the run stopped early on a violation. The cluster may never recover, so nothing waits for it."""
 
@@ -80,6 +80,8 @@ class FaultTrial(ABC):
                 await self._run_workload_under_faults(gateways)
                 if not self.is_aborted:
                     complaints += await self._find_recovery_problems(gateways)
+                if not self.is_aborted and not complaints:
+                    complaints += await self.find_durability_problems()
                 if not self.is_aborted and not complaints:
                     complaints += await self.find_leaks()
                 if not self.is_aborted and not complaints:
@@ -115,6 +117,10 @@ class FaultTrial(ABC):
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         """Return a message for each way in which the run exercised too little to support a verdict."""
 
+    async def find_durability_problems(self) -> list[str]:
+        """Return a message for each write that the recovered cluster acknowledges with too few replicas."""
+        return []
+
     async def find_leaks(self) -> list[str]:
         """Return a message for everything but files and their history that the recovered cluster keeps storing."""
         return []
@@ -126,7 +132,7 @@ class FaultTrial(ABC):
     async def _run_workload_under_faults(self, gateways: S3Gateways) -> None:
         monitors = [
             asyncio.create_task(self.observer.run()),
-            asyncio.create_task(self._local_reads.run()),
+            asyncio.create_task(self._metrics.run()),
             asyncio.create_task(self._keep_restarting_crashed_servers()),
         ]
         self.workload.start()
@@ -173,7 +179,8 @@ class FaultTrial(ABC):
         report.complaints += [*self.observer.violations, *self.servers.crashes, *results.anomalies]
         report.complaints += self.servers.find_worker_problems(disks_hang=self.disks_hang)
         report.snapshots = len(self.servers.grep_node_logs("installing the snapshot"))
-        report.local_reads = dict(sorted((+self._local_reads.totals).items()))
+        report.local_reads = dict(sorted((+self._metrics.local_reads).items()))
+        report.relayed_chunks = self._metrics.relayed_chunks
         report.outcomes, report.answers = dict(results.outcomes), dict(sorted(results.responses.items()))
         report.terms, report.states_compared = len(self.observer.terms), self.observer.states_compared
         history.save(results.history, self.servers.directory / "history.jsonl")

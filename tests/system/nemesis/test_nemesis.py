@@ -74,6 +74,13 @@ def test_run_without_local_reads_is_not_clean(tmp_path: Path) -> None:
     assert (report.verdict, report.complaints) == ("violated", [NO_LOCAL_READS])
 
 
+def test_nemesis_catches_a_relay_that_acknowledges_for_others(tmp_path: Path) -> None:
+    script = BROKEN / "relay_acknowledges_for_others.py"
+    # Of three nodes, the leader and the relay are a quorum anyway.
+    report = run(Options(seed=1, duration_s=10, nodes=5, kinds=("transfer",), folder=tmp_path, node_script=script))
+    assert any("an acknowledged chunk is only on" in one for one in report.complaints), report.complaints
+
+
 def test_clock_step_changes_wall_time_but_not_monotonic_time(tmp_path: Path) -> None:
     file = tmp_path / "clock"
     program = """if True:

@@ -36,7 +36,7 @@ def test_quick_seeds_violate_no_guarantee() -> None:
 
 def test_large_files_are_read_back_correctly() -> None:
     seen = sum_event_counts(Simulation(seed).run() for seed in LARGE_FILE_SEEDS)
-    assert min(seen["large file: changed"], seen["large file: read"]) > 0
+    assert min(seen["large file: changed"], seen["large file: read"], seen["chunk: relayed"]) > 0
 
 
 @pytest.mark.sample(1)

@@ -423,6 +423,7 @@ class SimNode:
         )
         for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
             override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
+        self.service.replicas.pusher.relay.direct_bytes_max = 66_500  # about half of the workload's chunks are longer
         await transport.start()
         self._patch_service(self.service)
         await self.service.start()

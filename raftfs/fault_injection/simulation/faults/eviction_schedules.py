@@ -256,7 +256,7 @@ class EvictionScenarios:
 
 
 def _delay_chunk_puts(node: SimNode) -> None:
-    _delay_requests(node, ("chunk.put", "chunk.add", "chunk.puts"))
+    _delay_requests(node, ("chunk.put", "chunk.add", "chunk.puts", "chunk.relay"))
 
 
 def _delay_requests(node: SimNode, kinds: tuple[str, ...]) -> None:
@@ -266,7 +266,9 @@ def _delay_requests(node: SimNode, kinds: tuple[str, ...]) -> None:
             node.transport.set_handler(kind, partial(_handle_request_after_delay, handler))
 
 
-async def _handle_request_after_delay(handler: PeerRequestHandler, peer: str, payload: memoryview) -> bytes:
+async def _handle_request_after_delay(
+    handler: PeerRequestHandler, peer: str, payload: memoryview
+) -> bytes | memoryview:
     await asyncio.sleep(_REQUEST_DELAY_S)
     return await handler(peer, payload)
 

@@ -558,6 +558,9 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "chunks: bytes are not synced": PlantedBugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
     "chunks: names are not synced": PlantedBugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
     "chunks: a new put keeps the garbage mark": PlantedBugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
+    "chunks: a relay acknowledges for another member": PlantedBugCase(
+        _chunk_bug(modules=chunk_faults.relay_acknowledges_for_others, nodes=5), 20
+    ),
     "chunks: no grace period": PlantedBugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
     "chunks: garbage collection uses a stale state": PlantedBugCase(
         _gc_bug(service=chunk_faults.collect_from_stale_state), 100

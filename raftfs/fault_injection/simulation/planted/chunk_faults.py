@@ -15,7 +15,9 @@ from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkSt
 from raftfs.server.chunks import GarbageCollectionReport
 from raftfs.server.chunks.garbage_queue import GarbageQueue, QueueContents
 from raftfs.server.chunks.store import Data, StagedChunk
+from raftfs.server.service.chunk_replication.relay.sender import Leg, RelaySender
 from raftfs.server.service.cluster.status import NodeStatus
+from raftfs.server.service.context import Buffer
 from raftfs.server.service.service import Service
 
 
@@ -99,3 +101,23 @@ def assume_members_have_all_chunks(service: Service) -> None:
 
     override(members, _cluster=OverridingProxy(cluster, query_statuses=query_statuses))
     override(members, _find_data_objection=find_no_objection)
+
+
+@contextmanager
+def relay_acknowledges_for_others() -> Iterator[None]:
+    """Planted bug: once a relay has a chunk, its word counts as the replica of the next member."""
+    store = RelaySender.store
+
+    async def trust_relay(sender: RelaySender, leg: Leg, data: Buffer) -> float | None:
+        if leg.previous is not None:
+            await leg.previous.released.wait()
+            if leg.previous.has_arrived:
+                leg.has_arrived = True
+                return sender._clock.monotonic()
+        return await store(sender, leg, data)
+
+    override(RelaySender, store=trust_relay)
+    try:
+        yield
+    finally:
+        override(RelaySender, store=store)
