@@ -165,6 +165,7 @@ def manage_credentials(fs: raftfs.Client) -> None:
 def use_http(url: str, dav_url: str, token: str) -> None:
     bearer = {"Authorization": f"Bearer {token}"}
     assert send(url, "PUT", "/v1/files/chunked", bearer, iter([b"a"])).status == 201
+    assert send(url, "PUT", "/v1/files/aiohttp", bearer | {"Connection": "close"}, iter([b"a"])).status == 201
     assert send(url, "GET", "/v1/files/missing", bearer | {"Connection": "close"}).status == 404
     send(url, "GET", "/v1/files/a?download", {"Cookie": f"raftfs_download={token}"})
     share = json.dumps({"path": "/a", "sha256": hashlib.sha256(LINK.encode()).hexdigest(), "password": PASSWORD})

@@ -34,7 +34,9 @@ FAULTS = [
     ("encode_response_head", "s3"),
     ("MultiplexedHandler._start_request", "read"),
     ("Proposer._prepare_envelope", "chunked"),
-    ("AiohttpHandler.data_received", "chunked"),
+    ("ChunkedDecoder.feed", "chunked"),
+    ("Proposer._prepare_envelope", "aiohttp"),
+    ("AiohttpHandler.data_received", "aiohttp"),
     ("find_route", "link"),
     ("end_to_end_headers", "link"),
     ("Proposer._prepare_envelope", "key"),
@@ -56,6 +58,7 @@ def test_internal_errors_hide_secrets(tmp_path: Path, monkeypatch: pytest.Monkey
             "read": partial(send, cluster.url, "GET", "/v1/files/a", bearer),
             "s3": partial(send, cluster.url_of("s3"), "GET", "/bucket/a", {"X-Amz-Security-Token": PASSWORD}),
             "chunked": partial(send, cluster.url, "PUT", "/v1/files/a", bearer, [b"a"]),
+            "aiohttp": partial(send, cluster.url, "PUT", "/v1/files/a", bearer | {"Connection": "close"}, [b"a"]),
             "link": partial(send, cluster.url, "GET", f"/s/{LINK}", {}),
             "key": partial(fs.admin.tokens.create, "key", ["reader:/"], s3=True, token=PASSWORD),
         }
