@@ -16,7 +16,12 @@ MARKER = "hunter2"
 SECRET = re.compile(rf"raftfs_[\w-]{{43}}|{MARKER}|AGE-SECRET-KEY-1\w|raftfs_link=\w|Basic [\w+/]{{12}}")
 _PACKAGES = ("raftfs.", "raftfs_cli.")
 _DEPTH_MAX = 4
-_STORAGE = ("raftfs.server.consensus.", "raftfs.server.state.storage.", "raftfs.server.state_applier")
+_STORAGE = (
+    "raftfs.common.disk.cached_reads",
+    "raftfs.server.consensus.",
+    "raftfs.server.state.storage.",
+    "raftfs.server.state_applier",
+)
 """Not traced: log entries and database pages contain S3 secrets, and redacting them would copy all data."""
 
 
