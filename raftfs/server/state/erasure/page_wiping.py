@@ -13,7 +13,8 @@ from __future__ import annotations
 import os
 import struct
 from array import array
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
@@ -43,36 +44,36 @@ class PageWiper:
         self._database, self._fd = database, fd
         self._wiped_checksums = array("I")  # per page, as of its last wipe
 
-    def step(self, last: int | None, regions_max: int) -> int:
+    def step(self, last: int | None, regions_max: int, is_overdue: Callable[[], bool]) -> int:
         """Durably wipe a bounded number of pages, downwards from page ``last`` (None: from the end), because SQLite
         moves pages towards the start. Return the page at which to resume, or 0 when done. The write-ahead log must be
         empty, and the writer must drop its page cache afterwards. Raises CorruptData or OSError.
-        ``regions_max`` limits the seeks."""
+        ``regions_max`` limits the seeks, and ``is_overdue`` the time that they take on a busy disk."""
         file = _DatabaseFile(self._database, self._fd)
         last = file.pages if last is None else min(last, file.pages)
         first = max(1, last - _COMPARED_PAGES + 1)
         sums = PageChecksums(self._database).read(first, last - first + 1)
         self._wiped_checksums.extend([0] * (last - len(self._wiped_checksums)))
         changed = [page for page in range(last, first - 1, -1) if sums[page - first] != self._wiped_checksums[page - 1]]
-        count = _count_pages_of_step(changed, regions_max)
-        if count < len(changed):
-            del changed[count:]
-            first = changed[-1]
-        written = [page for page in reversed(changed) if file.wipe_page(page)]  # a disk reads faster forwards
-        if written:
+        wiped: list[int] = []
+        needs_sync = False
+        for number, (_, region) in enumerate(groupby(changed[: limits.WIPE_STEP_PAGES_MAX], _region_of), start=1):
+            for page in sorted(region):  # a disk reads faster forwards
+                needs_sync |= file.wipe_page(page)
+                wiped.append(page)
+            if number >= regions_max or is_overdue():
+                break
+        if needs_sync:
             fsync.sync_data(self._fd, self._database)
-        for page in changed:
-            self._wiped_checksums[page - 1] = sums[page - last - 1]
+        for page in wiped:
+            self._wiped_checksums[page - 1] = sums[page - first]
+        if len(wiped) < len(changed):
+            return min(wiped) - 1
         return first - 1
 
 
-def _count_pages_of_step(pages: list[int], regions_max: int) -> int:
-    regions = set()
-    for count, page in enumerate(pages):
-        regions.add((page - 1) * PAGE_BYTES // limits.STATE_REGION_BYTES)
-        if count == limits.WIPE_STEP_PAGES_MAX or len(regions) > regions_max:
-            return count
-    return len(pages)
+def _region_of(page: int) -> int:
+    return (page - 1) * PAGE_BYTES // limits.STATE_REGION_BYTES
 
 
 class _DatabaseFile:

@@ -60,6 +60,11 @@ class WriteAheadLog:
         self._window.size = limits.STATE_WAL_CALM_BYTES
         self._region_window.size = limits.STATE_CHECKPOINT_REGIONS_MIN
 
+    def start_step(self) -> Callable[[], bool]:
+        """Return a function that tells when other work between two entries should end, to leave time for its fsync."""
+        deadline_s = self._clock() + limits.STATE_CHECKPOINT_S / 2
+        return lambda: self._clock() > deadline_s
+
     def limit_size(self, bytes_max: int) -> None:
         """Set the size that the free disk space allows."""
         self._bytes_max = bytes_max

@@ -22,6 +22,7 @@ class Wiper:
         """Run one step of ``PageWiper``. Call this immediately after the WAL was emptied."""
         try:
             with self._wal.checkpoint_lock, self._db.verifier.rewrite_lock:
-                return self._pages.step(last, self._wal.regions_per_checkpoint // 3)  # it must read them too
+                regions_max = self._wal.regions_per_checkpoint // 3  # it must read them too
+                return self._pages.step(last, regions_max, self._wal.start_step())
         finally:
             self._db.execute("PRAGMA shrink_memory")  # or a cached page would bring the wiped bytes back

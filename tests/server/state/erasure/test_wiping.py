@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import shutil
 from contextlib import closing
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
 from raftfs.common.disk import fsync
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
@@ -75,6 +77,24 @@ def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_dele
         for number in range(100):  # cached pages must not bring anything back
             driver.put(f"/0.{number}", b"later")
     assert files_with_secret(tmp_path) == set()
+    assert_intact(tmp_path / "state.db", live)
+
+
+def test_busy_disk_gets_short_steps_that_skip_no_page(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", open_with_default_packs) as driver:
+        with driver.machine.node_local_transaction() as (db, _):
+            db.execute("PRAGMA secure_delete = OFF")
+        live = write_and_forget(driver, [200], count=600)
+        assert driver.machine.wal.try_empty()
+        assert "state.db" in files_with_secret(tmp_path)
+        driver.machine.wal.adapt_to_disk(itertools.count().__next__)  # everything takes a second
+        positions = [driver.machine.wiper.wipe_unused_page_space(None)]
+        while positions[-1]:
+            positions.append(driver.machine.wiper.wipe_unused_page_space(positions[-1]))
+        region_starts = range(0, driver.path.stat().st_size, limits.STATE_REGION_BYTES)
+        assert len(region_starts) > 1
+        assert positions == [start // PAGE_BYTES for start in reversed(region_starts)]
+        assert "state.db" not in files_with_secret(tmp_path)
     assert_intact(tmp_path / "state.db", live)
 
 
