@@ -22,7 +22,14 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.common.disk import fsync
-from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
+from raftfs.server.state.storage.page_checksums import (
+    LOCK_PAGE,
+    PAGE_BYTES,
+    CorruptPage,
+    PageChecksums,
+    page_checksum,
+    region_of_page,
+)
 
 _SECTOR_BYTES: Final = 512
 _CRC_BYTES: Final = 4
@@ -57,7 +64,7 @@ class PageWiper:
         changed = [page for page in range(last, first - 1, -1) if sums[page - first] != self._wiped_checksums[page - 1]]
         wiped: list[int] = []
         needs_sync = False
-        for number, (_, region) in enumerate(groupby(changed[: limits.WIPE_STEP_PAGES_MAX], _region_of), start=1):
+        for number, (_, region) in enumerate(groupby(changed[: limits.WIPE_STEP_PAGES_MAX], region_of_page), start=1):
             for page in sorted(region):  # a disk reads faster forwards
                 needs_sync |= file.wipe_page(page)
                 wiped.append(page)
@@ -70,10 +77,6 @@ class PageWiper:
         if len(wiped) < len(changed):
             return min(wiped) - 1
         return first - 1
-
-
-def _region_of(page: int) -> int:
-    return (page - 1) * PAGE_BYTES // limits.STATE_REGION_BYTES
 
 
 class _DatabaseFile:

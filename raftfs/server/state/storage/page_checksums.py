@@ -24,6 +24,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 import google_crc32c
 
+from raftfs import limits
 from raftfs.common.disk import fsync, portability
 from raftfs.errors import CorruptData
 
@@ -352,6 +353,11 @@ def _superseded_pages(frame_headers: Iterable[tuple[int, int]], last_page: int) 
 def _encode_header(header: _ChecksumFileHeader) -> bytes:
     head = _HEADER.pack(_MAGIC, *header, 0)[: -_CHECKSUM.size]
     return head + _CHECKSUM.pack(google_crc32c.value(head))
+
+
+def region_of_page(page: int) -> int:
+    """A hard disk needs about one seek for all pages of a region."""
+    return (page - 1) * PAGE_BYTES // limits.STATE_REGION_BYTES
 
 
 def page_checksum(page: int, data: bytes) -> int:

@@ -16,7 +16,7 @@ from raftfs.common.disk import fsync, portability
 from raftfs.common.latency_window import LatencyWindow
 from raftfs.server.state.storage.active_format import active_format
 from raftfs.server.state.storage.packs import StateConnection
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES
+from raftfs.server.state.storage.page_checksums import region_of_page
 from raftfs.server.state.storage.schema import SQLITE_ERRORS, checkpoint_wal, open_reader, translate_error_or_abort
 from raftfs.server.state.storage.wal_checksums import WalChecksums
 
@@ -56,8 +56,7 @@ class PendingRegions:
         self._regions = set()
 
     def _regions_of_frames(self, start: int, stop: int) -> set[int]:
-        region_pages = limits.STATE_REGION_BYTES // PAGE_BYTES
-        return {(page - 1) // region_pages for page in self._wal.pages_of_frames(start, stop)}
+        return {region_of_page(page) for page in self._wal.pages_of_frames(start, stop)}
 
 
 def copy_wal_to_page_cache(db: StateConnection, path: Path) -> None:
