@@ -98,6 +98,14 @@ def test_busy_disk_gets_short_steps_that_skip_no_page(tmp_path: Path) -> None:
     assert_intact(tmp_path / "state.db", live)
 
 
+def test_fast_disk_wipes_several_regions_in_one_step(driver: Driver) -> None:
+    write_and_forget(driver, [200], count=600)
+    assert driver.machine.wal.try_empty()
+    assert driver.path.stat().st_size > limits.STATE_REGION_BYTES
+    driver.machine.wal.adapt_to_disk(itertools.count(step=0.001).__next__)
+    assert driver.machine.wiper.wipe_unused_page_space(None) == 0
+
+
 def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver) -> None:
     live = write_and_forget(driver, [2000], count=400)
     for number, _ in enumerate(wipe_deleted_data(driver.machine)):
