@@ -37,6 +37,10 @@ class StateApplier:
     def apply(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
         """Apply entries and return their results. If the disk fills up, return the results so far: consensus responds
         to those commands, and applies the remaining entries later."""
+        with self._state.activity:
+            return self._apply_entries(entries)
+
+    def _apply_entries(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
         self.commit_deferred()
         if self._deferred_error is not None:
             raise self._deferred_error
@@ -107,12 +111,15 @@ class StateApplier:
 
     def run_maintenance(self) -> None:
         self.commit_deferred()
-        self._state.wal.empty_if_too_large()
+        with self._state.activity:
+            self._state.wal.empty_if_too_large()
 
     def run_on_state_machine(self, work: Callable[[StateMachine], T]) -> T:
         self.commit_deferred()
-        return work(self._state)
+        with self._state.activity:
+            return work(self._state)
 
     def checkpoint(self) -> None:
         self.commit_deferred()
-        self._state.wal.checkpoint()
+        with self._state.activity:
+            self._state.wal.checkpoint()

@@ -12,8 +12,9 @@ from raftfs.common.disk.cache_probe import measure_read_s, sample_uncached_pages
 from raftfs.errors import RaftfsError
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import WorkerPool
+from raftfs.server.state import StateMachine
 from raftfs.server.state.rehearsal import Rehearser
-from raftfs.server.state.upkeep.write_back import WriteBack
+from raftfs.server.state.writer_priority import LowPriorityWork
 
 _log = logging.getLogger(__name__)
 
@@ -26,10 +27,11 @@ _BACKLOG_POLL_S: Final = 0.05
 
 
 class MemberPrefetcher:
-    def __init__(self, context: ServiceContext, rehearser: Rehearser, write_back: WriteBack) -> None:
+    def __init__(self, context: ServiceContext, rehearser: Rehearser, state: StateMachine) -> None:
         self._context = context
         self._rehearser = rehearser
-        self._write_back = write_back
+        self._write_back = state.wal.write_back
+        self._writer = state.activity
         self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
         self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
         self._measurement: asyncio.Task[float] | None = None
@@ -58,20 +60,25 @@ class MemberPrefetcher:
         """Raises Unavailable or DeadlineExceeded if this member is not up to date."""
         now_s = self._context.clock.monotonic
         deadline_s = now_s() + limits.PREFETCH_S_MAX
+        work = LowPriorityWork(self._writer, now_s)
 
         def should_stop() -> bool:
+            work.yield_to_writer()  # the kernel prefers reads, so they would stretch a checkpoint to seconds
             return self._is_closed or now_s() > deadline_s
 
         # In an older state, a step of pruning would read the pages of the previous step.
         await self._context.consensus.barrier(timeout_s=limits.PREFETCH_FOLLOWER_S_MAX)
-        if should_stop():
+        if self._is_closed:
             return
         try:
             await self._rehearsal_threads.run(self._rehearser.rehearse, envelope, should_stop)
         except (RaftfsError, OSError) as error:  # the state machine meets it too, and handles it
             _log.debug("cannot rehearse a command: %s", error)
-        # Otherwise a series of commands would change pages faster than the disk writes them.
-        while not should_stop():
+        await self.finish_checkpoint(deadline_s)
+
+    async def finish_checkpoint(self, deadline_s: float) -> None:
+        """Without this wait, a series of commands would change pages faster than the disk writes them."""
+        while not self._is_closed and self._context.clock.monotonic() <= deadline_s:
             if await self._context.consensus.run_between_entries(lambda machine: machine.wal.work_off_backlog()):
                 return
             await asyncio.sleep(_BACKLOG_POLL_S)
