@@ -66,6 +66,11 @@ def is_bulk(command: c.Command, reader: Reader) -> bool:
     return type(command) in _BULK_COMMANDS
 
 
+def is_large_deletion(command: c.Command) -> bool:
+    """S3 clients send many of these at once, and each takes much longer to apply than to replicate."""
+    return type(command) is c.DeleteKeys and len(command.keys) >= limits.DELETED_COLD_KEYS_MAX
+
+
 def _may_be_directory(path: str, reader: Reader) -> bool:
     try:
         found = if_cached(reader.run_query, stat_path, path)

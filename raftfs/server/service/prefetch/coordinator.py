@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Set
-from contextlib import suppress
+from collections.abc import AsyncIterator, Set
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import NamedTuple
 
 from raftfs import limits
@@ -29,6 +29,7 @@ class Prefetcher:
         self._local = local
         self.survey = CacheSurvey(context, self._local)
         self._slots = asyncio.Semaphore(limits.PREFETCH_THREADS)
+        self._proposal_lock = asyncio.Lock()
         # By fingerprint. A job outlives a request that times out, so that retries make progress whatever their timeout.
         self._jobs: dict[bytes, _Job] = {}
         self._unfinished: set[asyncio.Task[None]] = set()
@@ -51,6 +52,18 @@ class Prefetcher:
             raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
         # An unfinished job continues, to find out which follower is late.
         self._jobs.pop(fingerprint, None)
+
+    @asynccontextmanager
+    async def one_at_a_time(self, patience_s: float) -> AsyncIterator[None]:
+        """Wait for the previous command and its checkpoint, so that no request queues behind several. Only latency
+        depends on this, so the block runs after ``patience_s`` in any case."""
+        deadline_s = self._context.clock.monotonic() + patience_s
+        async with AsyncExitStack() as stack:
+            with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
+                async with asyncio.timeout(patience_s):
+                    await stack.enter_async_context(self._proposal_lock)
+                    await self._local.finish_checkpoint(deadline_s)
+            yield
 
     def _drop_expired_jobs(self) -> None:
         now_s = self._context.clock.monotonic()

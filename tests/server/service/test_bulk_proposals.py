@@ -1,0 +1,85 @@
+"""The leader proposes one large deletion at a time, so that other requests do not queue behind all of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from raftfs import limits
+from raftfs.errors import RaftfsError
+from raftfs.server.service.prefetch.member import PROBE_REQUEST
+from raftfs.server.state import commands as c
+from raftfs.server.state.reads.entries import stat_path
+from raftfs.server.state.rehearsal import Rehearser
+from tests.support.three_services import FakeCluster
+
+LARGE = limits.DELETED_COLD_KEYS_MAX
+
+
+@asynccontextmanager
+async def during_large_deletion(three: FakeCluster) -> AsyncIterator[None]:
+    started = asyncio.Event()
+    ended = asyncio.Event()
+
+    async def report_warm(_peer: str, _payload: memoryview) -> bytes:
+        return b""
+
+    async def check() -> None:
+        started.set()
+        await ended.wait()
+
+    for path in ("/first/0", "/second/0"):
+        await three.put(path, b"", parents=True)
+    three.leader.enable_prefetching(Rehearser.open(three.folder / "n1" / "state.db"), three.machines["n1"])
+    three.services["n2"].context.transport.set_handler(PROBE_REQUEST, report_warm)
+    command = c.DeleteKeys([c.KeyDeletion(f"/first/{number}", recursive=True) for number in range(LARGE)])
+    first = asyncio.create_task(three.leader.proposer.propose(command, timeout_s=600, check=check))
+    await asyncio.wait_for(started.wait(), 20)
+    yield
+    ended.set()
+    await asyncio.gather(first, return_exceptions=True)
+
+
+async def delete_second(three: FakeCluster, keys: int = LARGE, timeout_s: float = 600) -> None:
+    command = c.DeleteKeys([c.KeyDeletion(f"/second/{number}") for number in range(keys)])
+    await asyncio.wait_for(three.leader.proposer.propose(command, timeout_s=timeout_s), 20)
+
+
+def is_second_deleted(three: FakeCluster) -> bool:
+    return three.leader.reader.run_query(stat_path, "/second/0") is None
+
+
+async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
+    async with during_large_deletion(three):
+        second = asyncio.create_task(delete_second(three))
+        await asyncio.wait([second], timeout=0.3)
+        await three.put("/small", b"")
+        assert not is_second_deleted(three)
+    await second
+    assert is_second_deleted(three)
+
+
+async def test_deletion_stops_waiting_before_its_timeout(three: FakeCluster) -> None:
+    async with during_large_deletion(three):
+        await delete_second(three, timeout_s=1)
+        assert is_second_deleted(three)
+
+
+async def test_small_deletion_does_not_wait(three: FakeCluster) -> None:
+    async with during_large_deletion(three):
+        await delete_second(three, LARGE - 1)
+        assert is_second_deleted(three)
+
+
+async def test_waiting_deletion_is_not_proposed_in_a_later_term(three: FakeCluster) -> None:
+    async with during_large_deletion(three):
+        second = asyncio.create_task(delete_second(three))
+        await asyncio.wait([second], timeout=0.3)
+        three.log.set_leader("n1")
+    with pytest.raises(RaftfsError) as raised:
+        await second
+    assert raised.value.outcome == "not_applied"
+    assert not is_second_deleted(three)
