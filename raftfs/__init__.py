@@ -132,7 +132,7 @@ if TYPE_CHECKING:
     from raftfs.server.node_status import NodeStatus as NodeStatus
     from raftfs.testing import LocalCluster as LocalCluster
 
-__version__ = "0.5.1"
+__version__ = "0.6.0"
 
 _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """

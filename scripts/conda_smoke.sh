@@ -20,5 +20,5 @@ packages=(--editable . --group smoke)
     tests/system/hosts/test_program_lifecycle.py::test_client_works_after_the_main_thread_and_at_exit \
     tests/repository/test_python_builds.py \
     tests/common/disk/test_page_cache_reads.py \
-    tests/server/state/test_format_stability.py::test_recorded_format_8_log_reproduces_its_hash_and_rows \
+    tests/server/state/test_format_stability.py::test_recorded_format_9_log_reproduces_its_hash_and_rows \
     tests/system/tls/test_outgoing.py::test_webhook_of_a_watch

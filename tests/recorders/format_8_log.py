@@ -132,6 +132,31 @@ def record_expendable_history(log: Recorder) -> None:
     log.entries[-1].rows = hash_rows(log.path)
 
 
+def record_earlier_scenarios(log: Recorder) -> None:
+    log.must(c.SetSettings({"retention_days_max": None, "encrypted_storage": 1}))
+    record_inline_limit(log)
+    format_5_log.record_erasure_and_compaction(log)
+    format_5_log.record_rules(log)
+    format_6_log.record_queued_truncation(log)
+    format_6_log.record_sequences(log)
+    format_7_log.record_rotation(log)
+    format_7_log.record_policy_rules(log)
+    log.must(c.SetAccessPolicy(c.AccessPolicy("unused", "{}", [])))
+    log.must(c.DeleteAccessPolicy("unused"))
+    log.must(c.ImportBinding(c.SetBinding("imported", "company", "groups", "ops", [c.Grant("reader", "/")]), None))
+    format_7_log.record_tags_on_standby(log)
+
+
+def record_phases_and_recovery(log: Recorder, commands: RandomFormat8Commands) -> None:
+    for focus in (*KEY_PHASES, *format_6_log.PHASES, ("rare_commands",)):
+        format_6_log.record_phase(log, commands, focus)
+    record_keys(log)  # late, because each later hash of the rows has to read its many directories
+    format_6_log.record_recovery(log)
+    format_6_log.record_revoked_token(log)
+    log.wait(8 * DAY_MS)  # withheld versions and ended policies expire
+    log.entries[-1].rows = hash_rows(log.path)
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as folder, Recorder(Path(folder) / "state.db") as log:
         rng = random.Random(8)
@@ -139,27 +164,9 @@ def main() -> None:
         format_6_log.record_phase(log, RandomFormat7Commands(log, rng), ("operations", "access"))
         record_inline_limit(log)
         log.switch(7, 8)
-        log.must(c.SetSettings({"retention_days_max": None, "encrypted_storage": 1}))
-        record_inline_limit(log)
-        format_5_log.record_erasure_and_compaction(log)
-        format_5_log.record_rules(log)
-        format_6_log.record_queued_truncation(log)
-        format_6_log.record_sequences(log)
-        format_7_log.record_rotation(log)
-        format_7_log.record_policy_rules(log)
-        log.must(c.SetAccessPolicy(c.AccessPolicy("unused", "{}", [])))
-        log.must(c.DeleteAccessPolicy("unused"))
-        log.must(c.ImportBinding(c.SetBinding("imported", "company", "groups", "ops", [c.Grant("reader", "/")]), None))
-        format_7_log.record_tags_on_standby(log)
+        record_earlier_scenarios(log)
         record_expendable_history(log)
-        commands = RandomFormat8Commands(log, rng)
-        for focus in (*KEY_PHASES, *format_6_log.PHASES, ("rare_commands",)):
-            format_6_log.record_phase(log, commands, focus)
-        record_keys(log)  # late, because each later hash of the rows has to read its many directories
-        format_6_log.record_recovery(log)
-        format_6_log.record_revoked_token(log)
-        log.wait(8 * DAY_MS)  # withheld versions and ended policies expire
-        log.entries[-1].rows = hash_rows(log.path)
+        record_phases_and_recovery(log, RandomFormat8Commands(log, rng))
         write_log(log_path(8), log.entries)
         print(len(log.entries), log.machine.state_hash.hex())
 

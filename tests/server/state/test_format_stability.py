@@ -218,6 +218,7 @@ FORMAT_8 = msgspec.structs.replace(
     key_components_max=513,
     inline_bytes_max=65_535,
 )
+FORMAT_9 = msgspec.structs.replace(FORMAT_8, former_files_searched_max=16, pruned_histories_max=1000)
 
 DELETIONS_BY_KIND_OF_RULE = {
     "/days": [0, 0, 0, 13, 0, 8],
@@ -240,7 +241,7 @@ four versions are due from the start, and each is deleted only once its retentio
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
     released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5, 6: FORMAT_6}
-    released |= {7: FORMAT_7, 8: FORMAT_8}
+    released |= {7: FORMAT_7, 8: FORMAT_8, 9: FORMAT_9}
     assert released.keys() >= released_formats().keys()
     assert {version: RULES[version] for version in released} == released
 
@@ -344,3 +345,10 @@ def test_recorded_format_8_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     for _ in replay(log_path(8), tmp_path / "state.db"):
         pass
     assert final_state_hash(tmp_path / "state.db") == "2e5940c478bc8a2d6f65d8474b71852dbe783cfef6d63eca13a28e72379a7569"
+
+
+def test_recorded_format_9_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
+    """Release 0.6.0 recorded this log with ``tests/recorders/format_9_log.py``."""
+    for _ in replay(log_path(9), tmp_path / "state.db"):
+        pass
+    assert final_state_hash(tmp_path / "state.db") == "112047e098698c33f4f4ec4c1cdcc986133e03d1b5f75b4e1d9c7d27538336b1"
