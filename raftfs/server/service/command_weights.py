@@ -21,6 +21,7 @@ MODERATE: Final = 1
 
 _POINTS: Final = {Weight.LIGHT: 0, Weight.MODERATE: MODERATE, Weight.HEAVY: HEAVY}
 _SMALL_TRANSACTION_OPERATIONS_MAX: Final = 8
+_LARGE_TRANSACTION_OPERATIONS_MIN: Final = 250
 _BULK_COMMANDS: Final = frozenset(
     {
         c.CompleteMultipart,
@@ -66,8 +67,10 @@ def is_bulk(command: c.Command, reader: Reader) -> bool:
     return type(command) in _BULK_COMMANDS
 
 
-def is_large_deletion(command: c.Command) -> bool:
-    """S3 clients send many of these at once, and each takes much longer to apply than to replicate."""
+def is_proposed_alone(command: c.Command) -> bool:
+    """Clients send these in long series, and each takes much longer to apply than to replicate."""
+    if type(command) is c.Transaction:
+        return len(command.operations) >= _LARGE_TRANSACTION_OPERATIONS_MIN
     return type(command) is c.DeleteKeys and len(command.keys) >= limits.DELETED_COLD_KEYS_MAX
 
 

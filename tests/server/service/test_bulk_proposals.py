@@ -1,4 +1,4 @@
-"""The leader proposes one large deletion at a time, so that other requests do not queue behind all of them."""
+"""The leader proposes one large command at a time, so that other requests do not queue behind all of them."""
 
 from __future__ import annotations
 
@@ -60,6 +60,16 @@ async def test_write_overtakes_a_waiting_deletion(three: FakeCluster) -> None:
         assert not is_second_deleted(three)
     await second
     assert is_second_deleted(three)
+
+
+async def test_only_a_large_transaction_waits(three: FakeCluster) -> None:
+    writes = [c.CommitFile(f"/second/{number}", 0, b"") for number in range(250)]
+    propose = three.leader.proposer.propose
+    async with during_large_deletion(three):
+        large = asyncio.create_task(propose(c.Transaction([], writes), timeout_s=600))
+        await asyncio.wait([large], timeout=0.3)
+        small = await asyncio.wait_for(propose(c.Transaction([], writes[1:]), timeout_s=600), 20)
+    assert (await large).revision > small.revision
 
 
 async def test_deletion_stops_waiting_before_its_timeout(three: FakeCluster) -> None:
