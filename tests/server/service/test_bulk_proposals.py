@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from raftfs import limits
-from raftfs.errors import RaftfsError
+from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.service.prefetch.member import PROBE_REQUEST
 from raftfs.server.state import commands as c
 from raftfs.server.state.reads.entries import stat_path
@@ -72,10 +72,14 @@ async def test_only_a_large_transaction_waits(three: FakeCluster) -> None:
     assert (await large).revision > small.revision
 
 
-async def test_deletion_stops_waiting_before_its_timeout(three: FakeCluster) -> None:
+async def test_deletion_that_waits_too_long_can_be_retried(three: FakeCluster) -> None:
     async with during_large_deletion(three):
-        await delete_second(three, timeout_s=1)
-        assert is_second_deleted(three)
+        with pytest.raises(Unavailable) as raised:
+            await delete_second(three, timeout_s=1)
+    assert raised.value.outcome == "not_applied"
+    assert not is_second_deleted(three)
+    await delete_second(three)
+    assert is_second_deleted(three)
 
 
 async def test_small_deletion_does_not_wait(three: FakeCluster) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Set
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
 from raftfs import limits
@@ -55,15 +55,22 @@ class Prefetcher:
 
     @asynccontextmanager
     async def one_at_a_time(self, patience_s: float) -> AsyncIterator[None]:
-        """Wait for the previous command and its checkpoint, so that no request queues behind several. Only latency
-        depends on this, so the block runs after ``patience_s`` in any case."""
+        """Wait for the previous command and its checkpoint, so that no request queues behind several. Raises
+        Unavailable (not applied) if other commands take all of ``patience_s``."""
         deadline_s = self._context.clock.monotonic() + patience_s
-        async with AsyncExitStack() as stack:
+        try:
+            async with asyncio.timeout(patience_s):
+                await self._proposal_lock.acquire()
+        except TimeoutError:
+            detail = "the leader is still applying other large changes: try again"
+            raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0) from None
+        try:
             with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
-                async with asyncio.timeout(patience_s):
-                    await stack.enter_async_context(self._proposal_lock)
+                async with asyncio.timeout(deadline_s - self._context.clock.monotonic()):
                     await self._local.finish_checkpoint(deadline_s)
             yield
+        finally:
+            self._proposal_lock.release()
 
     def _drop_expired_jobs(self) -> None:
         now_s = self._context.clock.monotonic()
