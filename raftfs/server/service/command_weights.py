@@ -67,11 +67,17 @@ def is_bulk(command: c.Command, reader: Reader) -> bool:
     return type(command) in _BULK_COMMANDS
 
 
-def is_proposed_alone(command: c.Command) -> bool:
-    """Clients send these in long series, and each takes much longer to apply than to replicate."""
+def count_items(command: c.Command) -> int:
+    """Return the operations of a transaction or the keys of a deletion, and 0 for any other command."""
     if type(command) is c.Transaction:
-        return len(command.operations) >= _LARGE_TRANSACTION_OPERATIONS_MIN
-    return type(command) is c.DeleteKeys and len(command.keys) >= limits.DELETED_COLD_KEYS_MAX
+        return len(command.operations)
+    return len(command.keys) if type(command) is c.DeleteKeys else 0
+
+
+def is_large(command: c.Command) -> bool:
+    """Return True if even a fast disk takes much longer to apply a command than to replicate it."""
+    items_min = limits.DELETED_COLD_KEYS_MAX if type(command) is c.DeleteKeys else _LARGE_TRANSACTION_OPERATIONS_MIN
+    return count_items(command) >= items_min
 
 
 def _may_be_directory(path: str, reader: Reader) -> bool:

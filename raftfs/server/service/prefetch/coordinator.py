@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Set
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Set
+from contextlib import suppress
 from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.errors import Overloaded, RaftfsError, Unavailable
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.prefetch.admission import BulkAdmission
 from raftfs.server.service.prefetch.member import REHEARSAL_REQUEST, MemberPrefetcher
 from raftfs.server.service.prefetch.survey import CacheSurvey
 
@@ -28,8 +29,8 @@ class Prefetcher:
         self._context = context
         self._local = local
         self.survey = CacheSurvey(context, self._local)
+        self.admission = BulkAdmission(context, self._local)
         self._slots = asyncio.Semaphore(limits.PREFETCH_THREADS)
-        self._proposal_lock = asyncio.Lock()
         # By fingerprint. A job outlives a request that times out, so that retries make progress whatever their timeout.
         self._jobs: dict[bytes, _Job] = {}
         self._unfinished: set[asyncio.Task[None]] = set()
@@ -52,25 +53,6 @@ class Prefetcher:
             raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
         # An unfinished job continues, to find out which follower is late.
         self._jobs.pop(fingerprint, None)
-
-    @asynccontextmanager
-    async def one_at_a_time(self, patience_s: float) -> AsyncIterator[None]:
-        """Wait for the previous command and its checkpoint, so that no request queues behind several. Raises
-        Unavailable (not applied) if other commands take all of ``patience_s``."""
-        deadline_s = self._context.clock.monotonic() + patience_s
-        try:
-            async with asyncio.timeout(patience_s):
-                await self._proposal_lock.acquire()
-        except TimeoutError:
-            detail = "the leader is still applying other large changes: try again"
-            raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0) from None
-        try:
-            with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
-                async with asyncio.timeout(deadline_s - self._context.clock.monotonic()):
-                    await self._local.finish_checkpoint(deadline_s)
-            yield
-        finally:
-            self._proposal_lock.release()
 
     def _drop_expired_jobs(self) -> None:
         now_s = self._context.clock.monotonic()

@@ -30,7 +30,7 @@ class MemberPrefetcher:
     def __init__(self, context: ServiceContext, rehearser: Rehearser, state: StateMachine) -> None:
         self._context = context
         self._rehearser = rehearser
-        self._write_back = state.wal.write_back
+        self._wal = state.wal
         self._writer = state.activity
         self._probe_threads = WorkerPool(2, "raftfs-cache-probe")  # at most one of them waits for the disk
         self._rehearsal_threads = WorkerPool(limits.PREFETCH_THREADS, "raftfs-rehearsal")
@@ -39,11 +39,15 @@ class MemberPrefetcher:
         context.transport.set_handler(PROBE_REQUEST, self._on_probe)
         context.transport.set_handler(REHEARSAL_REQUEST, self._on_rehearsal)
 
+    @property
+    def regions_per_checkpoint(self) -> int:
+        return self._wal.regions_per_checkpoint
+
     async def is_cold(self) -> bool:
         """Return True if the disk is slow to read uncached parts of the database, or is still writing changed ones."""
         if self._is_closed:
             return False
-        if self._write_back.is_running:
+        if self._wal.write_back.is_running:
             return True
         pages = await self._probe_threads.run(sample_uncached_pages, self._rehearser.files)
         if not pages:

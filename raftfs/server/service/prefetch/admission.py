@@ -1,0 +1,62 @@
+"""Bounds the bulk commands in the log, so that other requests do not queue behind all of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from raftfs import limits
+from raftfs.common.net.semaphore import WeightedSemaphore
+from raftfs.errors import RaftfsError, Unavailable
+from raftfs.server.service.command_weights import count_items, is_large
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.prefetch.member import MemberPrefetcher
+from raftfs.server.state.commands import Command
+
+_ITEMS_MIN: Final = limits.STATE_CHECKPOINT_REGIONS_MIN  # the lowest limit, which no single share may exceed
+
+
+class BulkAdmission:
+    """Large commands have a queue of their own, so that a series of them does not delay the smaller ones."""
+
+    def __init__(self, context: ServiceContext, local: MemberPrefetcher) -> None:
+        self._now_s = context.clock.monotonic
+        self._local = local
+        self._large_commands = WeightedSemaphore(1)
+        self._items_of_others = WeightedSemaphore(_ITEMS_MIN)
+
+    @asynccontextmanager
+    async def admit(self, command: Command, patience_s: float) -> AsyncIterator[None]:
+        """Raises Unavailable (not applied) if other commands take all of ``patience_s``."""
+        if is_large(command):
+            queue = self._large_commands
+            share = 1
+        else:
+            queue = self._items_of_others
+            queue.set_limit(self._local.regions_per_checkpoint)  # each item may change a region of its own
+            share = min(count_items(command), _ITEMS_MIN)
+        if not share:
+            yield
+            return
+
+        deadline_s = self._now_s() + patience_s
+        try:
+            async with asyncio.timeout(patience_s):
+                await queue.acquire(share)
+        except TimeoutError:
+            detail = "the leader is still applying other large changes: try again"
+            raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0) from None
+        try:
+            if queue.is_full:
+                await self._wait_for_checkpoint(deadline_s)
+            yield
+        finally:
+            queue.release(share)
+
+    async def _wait_for_checkpoint(self, deadline_s: float) -> None:
+        """Otherwise a request could wait for the previous checkpoint, for this command, and for the next one."""
+        with suppress(TimeoutError, RaftfsError):  # the proposal reports a full or failed disk
+            async with asyncio.timeout(deadline_s - self._now_s()):
+                await self._local.finish_checkpoint(deadline_s)
