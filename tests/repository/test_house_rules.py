@@ -319,6 +319,7 @@ EXEMPT_CONSTANTS = {
     "database_copies": {"_STEPS_PER_CHECK", "_CONTENT_BYTES_PER_CHECK"},
     "keys/deletion": {"LIGHT_KEY_COMPONENTS_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
+    "writer_priority": {"_PAUSE_S_MAX", "_RUN_TIME_PER_PAUSE"},  # they pause only other threads
 }
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""
 
