@@ -75,7 +75,7 @@ class ShortageEpisode(Episode):
     def _run_step(self, step: Step) -> bool:
         if self.model.files and step.number % _STEPS_PER_READER == 0:
             path = random.Random(step.number).choice(sorted(self.model.files))
-            # Not on a mount, where an open file shows the changes that the same mount makes.
+            # Not on a mount, where an open file shows the changes that mounts make.
             self._open("library", path, self.model.content(path))
         return super()._run_step(step)
 
@@ -95,7 +95,8 @@ class ShortageEpisode(Episode):
             self._library.write(via, content)
             self._open(via, via, content)
             changer = rng.choice(_CHANGING_INTERFACES)
-            if changer == via or rng.random() < 0.5:
+            would_see_write = via in MOUNTS and changer in MOUNTS  # a mount overwrites in place
+            if changer == via or would_see_write or rng.random() < 0.5:
                 self._patient[changer].remove(via)
             else:
                 self._patient[changer].write(via, b"replaced")
