@@ -81,6 +81,7 @@ class GuardedMember:
         self.term_write: Write | None = None
         self.term_write_started_s = 0.0
         self.durable_stage = state.mark.stage
+        self.term_of_loaded_log = journal.last_term  # a member that has lost its term file starts in this term
         self.claimed_term = 0
         self.claimed_vote: tuple[int, str | None] = (0, None)
 
@@ -133,7 +134,8 @@ class GuardedMember:
         """Check that the disk has every term and vote that this member has sent."""
         with closing(TermFile(term_file, read_only=True)) as stored:
             term, vote = self.claimed_vote
-            if stored.term < self.claimed_term or (vote and stored.term == term and stored.voted_for != vote):
+            durable_term = max(stored.term, self.term_of_loaded_log)
+            if durable_term < self.claimed_term or (vote and stored.term == term and stored.voted_for != vote):
                 raise Violation("durable votes", f"sent term {self.claimed_term} and {self.claimed_vote}: {stored}")
 
     def take_disk_step(self) -> None:
