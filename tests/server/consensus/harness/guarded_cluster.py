@@ -18,7 +18,7 @@ from raftfs.config import RaftTimes
 from raftfs.fault_injection.checkers.invariants import LogEntry, Violation
 from raftfs.fault_injection.in_memory.virtual_time import VirtualClock
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.raft import Raft
+from raftfs.server.consensus.core.raft import Raft, RaftHooks
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.entries import COMMANDS_TYPE, decode_batch, encode_batch
@@ -107,6 +107,8 @@ class GuardedMember:
             rejoin=cluster.rejoin,
             reads=cluster.reads,
         )
+        self.snapshot_sources: list[str] = []
+        self.raft.hooks = RaftHooks(snapshot_required=self.snapshot_sources.append)
 
     def apply(self, limit: int) -> None:
         for index in range(len(self.state.applied) + 1, limit + 1):
@@ -240,6 +242,20 @@ class GuardedCluster(VirtualCluster):
             if stored.applied:
                 Journal.reset_to_entry(directory, *stored.applied[-1])
         stored.durable = len(stored.applied)
+
+    def install_state_snapshot(self, name: str) -> bool:
+        """If a leader has told a node to fetch a state snapshot, restart it with that leader's state. Return whether
+        it was restarted."""
+        sources = self.nodes[name].snapshot_sources
+        if not sources or self.applied_index(sources[-1]) <= self.applied_index(name):
+            return False
+        self.crash(name)
+        stored = self.states[name]
+        stored.applied = list(self.states[sources[-1]].applied)
+        stored.durable = len(stored.applied)
+        Journal.reset_to_entry(self.directory / name, *stored.applied[-1])
+        self.restart(name)
+        return True
 
     def _deliver(self, source: str, target: str, message: bytes) -> None:
         if target in self.nodes:

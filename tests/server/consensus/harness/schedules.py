@@ -266,6 +266,9 @@ class RandomSchedule:
         for _ in range(int(CONVERGE_S_MAX / 0.5)):
             cluster.run(0.5)
             for name in cluster.names:
+                # A repaired log starts at its member's state, so as a leader's it may lack what another member needs.
+                if isinstance(cluster, GuardedCluster) and cluster.damages and cluster.install_state_snapshot(name):
+                    self._on_started(name)
                 self._check_node(name)
             if last is None or last.rejected or last.lost:
                 last = self._put_final_value()
