@@ -19,6 +19,7 @@ from raftfs.errors import Pruned
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
 from raftfs.fault_injection.simulation.planted.handler_table import handlers_of
+from raftfs.fault_injection.simulation.planted.protection_faults import ignore
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
     Append,
@@ -39,6 +40,7 @@ from raftfs.server.state.commands import (
     UploadCopy,
 )
 from raftfs.server.state.context import CommandContext
+from raftfs.server.state.queries.protection import Deletion, Protection
 from tests.server.state.reference_model.comparison import Comparison, open_with_small_prune_steps
 from tests.server.state.reference_model.random_histories import run_random_history
 from tests.support.stages import quick_first
@@ -107,7 +109,13 @@ def never_fork_shared_content(machine: StateMachine) -> None:
 
 
 def forget_versions_in_snapshots(machine: StateMachine) -> None:
-    owner_of_guarded_handler(machine, Forget)._find_snapshot_in_range = lambda since, until: None
+    right = handlers_of(machine)[Forget]
+
+    def forget(context: CommandContext, command: Command) -> Result:
+        with ignore(Deletion.PERMANENT, Protection.SNAPSHOT):
+            return right(context, command)
+
+    handlers_of(machine)[Forget] = forget
 
 
 def drop_rename_events(machine: StateMachine) -> None:
