@@ -70,7 +70,7 @@ def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S
 
 def verify_converged(cluster: LocalCluster) -> None:
     """Wait until all nodes have caught up, then assert that each disk holds every referenced chunk intact."""
-    from tests.support.host_resources import check_chunks  # imports the server, which the tests on Windows cannot
+    from tests.support.referenced_chunks import check_chunks  # imports the server, which the tests on Windows cannot
 
     wait_caught_up(cluster)
     numbers = {node: check_chunks(cluster.data_dir(node)) for node in cluster.nodes}

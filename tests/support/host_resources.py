@@ -6,7 +6,6 @@ import os
 import sqlite3
 import sys
 import threading
-from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,15 +14,10 @@ from typing import NoReturn, Self
 
 import pytest
 
-from raftfs.server.chunks import hash_chunk
-from raftfs.server.state import Reader
-from raftfs.server.state.commands import ChunkRef
-from raftfs.server.state.reads.chunks import chunks_by_digest
 from raftfs.testing import LocalCluster
 
 MIB = 1024 * 1024
 _SAMPLE_S = 0.05
-_PAGE_CHUNKS = 1000
 
 
 def memory_bytes(pid: int, field: str) -> int:
@@ -101,32 +95,6 @@ def count_open_uploads(data_dir: Path) -> int:
 
 def count_open_files(pid: int) -> int:
     return len(os.listdir(f"/proc/{pid}/fd"))
-
-
-def _referenced_chunks(data_dir: Path) -> Iterator[ChunkRef]:
-    after = b""
-    with closing(Reader(data_dir / "state.db")) as reader:
-        while page := reader.run_query(chunks_by_digest, after, _PAGE_CHUNKS):
-            yield from page
-            after = page[-1].digest
-
-
-def check_chunks(data_dir: Path) -> int:
-    """Assert that a node's disk holds every chunk that its state references, intact. Return the number of chunks."""
-    files, number = chunk_files(data_dir), 0
-    for ref in _referenced_chunks(data_dir):
-        path = files.get(ref.digest.hex())
-        assert path is not None, f"{data_dir} lacks chunk {ref.digest.hex()}"
-        data = path.read_bytes()
-        assert len(data) == ref.length, f"{path} has {len(data)} bytes instead of {ref.length}"
-        assert hash_chunk(data) == ref.digest, f"{path} is damaged"
-        number += 1
-    return number
-
-
-def orphaned_chunks(data_dir: Path) -> set[str]:
-    """Return the names of a node's unreferenced chunk files."""
-    return set(chunk_files(data_dir)) - {ref.digest.hex() for ref in _referenced_chunks(data_dir)}
 
 
 @dataclass(frozen=True)

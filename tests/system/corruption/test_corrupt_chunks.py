@@ -11,8 +11,9 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
-from tests.support.host_resources import MIB, check_chunks, chunk_files
+from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import fetch, put, sha256
+from tests.support.referenced_chunks import check_chunks
 
 DATA = random.randbytes(20 * MIB + 12_345)
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from tests.support.clusters import kill_all, run_cluster, start_all, verify_converged, wait_until
-from tests.support.host_resources import check_chunks
+from tests.support.referenced_chunks import check_chunks
 from tests.support.seeds import next_seed
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
 

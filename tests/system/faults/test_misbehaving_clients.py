@@ -16,7 +16,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
-from tests.support.host_resources import MIB, ResourceUsage, memory_bytes, orphaned_chunks, server_pids
+from tests.support.host_resources import MIB, ResourceUsage, memory_bytes, server_pids
 from tests.support.http_requests import (
     address_of,
     get,
@@ -27,6 +27,7 @@ from tests.support.http_requests import (
     send_raw,
     status_of,
 )
+from tests.support.referenced_chunks import orphaned_chunks
 
 GIB = 1024 * MIB
 ANNOUNCED_BYTES, SENT_BYTES = 24 * MIB, 13 * MIB
