@@ -12,6 +12,7 @@ from typing import Any
 import boto3
 import pytest
 
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
@@ -89,7 +90,8 @@ def test_application_reads_its_version_from_a_copy(releases: str, method: str, t
 
 
 def test_new_gateway_and_command_manage_the_buckets_of_an_old_cluster(tmp_path: Path) -> None:
-    with site(tmp_path / "site", extract_release(PREVIOUS, tmp_path / "old").program, PREVIOUS) as cluster:
+    old = Since.EXPENDABLE_HISTORY - 1
+    with site(tmp_path / "site", extract_release(old, tmp_path / "old").program, old) as cluster:
         cluster.stop("s3")
         cluster.start("s3", program=raftfs_command())
         with cluster.client() as fs:
