@@ -88,7 +88,8 @@ class MountProcess:
         """``inside``: a prefix for the command, such as ``nsenter``."""
         self.directory = directory
         directory.mkdir()
-        command = ["-m", "raftfs_cli", "mount", "--foreground", source, str(directory), *options]
+        # Without -P, the working directory would hide an older release or an edited copy in PYTHONPATH.
+        command = ["-P", "-m", "raftfs_cli", "mount", "--foreground", source, str(directory), *options]
         self._command = [*inside, sys.executable, *command]
         self.start()
 
