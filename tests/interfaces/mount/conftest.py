@@ -7,7 +7,6 @@ import itertools
 import os
 import shutil
 import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Iterator, Sequence
@@ -18,6 +17,7 @@ import pytest
 
 from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.testing.processes import raftfs_command
 from tests.support.clusters import wait_until
 
 DEAD_MOUNT_ERRNOS = (errno.ENOTCONN, errno.ECONNABORTED)  # the latter while the children of a killed mount exit
@@ -88,9 +88,7 @@ class MountProcess:
         """``inside``: a prefix for the command, such as ``nsenter``."""
         self.directory = directory
         directory.mkdir()
-        # Without -P, the working directory would hide an older release or an edited copy in PYTHONPATH.
-        command = ["-P", "-m", "raftfs_cli", "mount", "--foreground", source, str(directory), *options]
-        self._command = [*inside, sys.executable, *command]
+        self._command = [*inside, *raftfs_command(), "mount", "--foreground", source, str(directory), *options]
         self.start()
 
     def start(self) -> None:
