@@ -18,7 +18,7 @@ import yaml
 from raftfs.common.net.addresses import split_address
 from raftfs.config import FrontendConfig, MemberConfig, NodeConfig
 from raftfs.server.node import Node
-from raftfs.testing.processes import raftfs_environment
+from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.process import container
 from raftfs_cli.provisioning.apply_file import load_apply_file
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -92,7 +92,7 @@ def test_s3_service_mounts_the_files_that_its_command_needs() -> None:
         words["endpoint"] == f"https://frontend:{split_address(FrontendConfig.load(config_path('frontend')).listen)[1]}"
     )
     run = [*service["command"], "--help"]
-    assert subprocess.run([sys.executable, "-m", "raftfs_cli", *run], capture_output=True, check=False).returncode == 0
+    assert subprocess.run([*raftfs_command(), *run], capture_output=True, check=False).returncode == 0
 
 
 def test_apply_service_has_a_valid_file(monkeypatch: pytest.MonkeyPatch) -> None:

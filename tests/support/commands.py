@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 
 
 def fsck(data_dir: Path, *options: str) -> tuple[int, dict[str, Any]]:
-    command = [sys.executable, "-m", "raftfs_cli", "fsck", "--data-dir", str(data_dir), "--json", *options]
+    command = [*raftfs_command(), "fsck", "--data-dir", str(data_dir), "--json", *options]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 import time
 from pathlib import Path
 
 from raftfs import Client
+from raftfs.testing.processes import raftfs_command
 from tests.interfaces.mount.conftest import MountProcess
 
 
@@ -30,7 +30,7 @@ def test_exiting_mount_process_does_not_unmount_its_successor(store: Client, tmp
 def test_background_mount_does_not_block_command_substitution(store: Client, tmp_path: Path) -> None:
     """``$(raftfs mount DIR)`` waits for every process that could still write to it."""
     (url,) = store.options.endpoints
-    command = [sys.executable, "-m", "raftfs_cli", "mount", url, str(tmp_path)]
+    command = [*raftfs_command(), "mount", url, str(tmp_path)]
     assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == b""
     assert os.path.ismount(tmp_path)
     subprocess.run(["umount", tmp_path], check=True)
@@ -38,7 +38,7 @@ def test_background_mount_does_not_block_command_substitution(store: Client, tmp
 
 def test_missing_mount_point_is_named_in_the_error(store: Client, tmp_path: Path) -> None:
     (url,) = store.options.endpoints
-    command = [sys.executable, "-m", "raftfs_cli", "mount", url, str(tmp_path / "none")]
+    command = [*raftfs_command(), "mount", url, str(tmp_path / "none")]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stdout) == (2, "")
     assert re.search(r"cannot mount .*/none: the directory does not exist: create it with `mkdir`\n\Z", done.stderr)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.client import procfs
+from raftfs.testing.processes import raftfs_command
 from tests.kubernetes.harness.cluster import READY_S_MAX, Kubernetes, Object, expect, is_ready
 from tests.kubernetes.phases.provisioning import claim
 from tests.kubernetes.scenario import KubernetesScenario
@@ -208,7 +209,7 @@ async def _outside_worker(scenario: KubernetesScenario, directory: str) -> Async
     mount_point.mkdir(exist_ok=True)
     source = ",".join(release.urls[member] for member in release.members) + f":{directory}"
     options = f"ca={release.secrets}/ca.crt,token=@{release.secrets}/admin.token"
-    await scenario.kubernetes.run(sys.executable, "-m", "raftfs_cli", "mount", "-o", options, source, str(mount_point))
+    await scenario.kubernetes.run(*raftfs_command(), "mount", "-o", options, source, str(mount_point))
     with log.open("w") as output:
         worker = await asyncio.create_subprocess_exec(sys.executable, _WORKER, mount_point, "outside", stdout=output)
     try:

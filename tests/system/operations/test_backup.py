@@ -26,6 +26,7 @@ from raftfs.client import AsyncClient, Client, Progress
 from raftfs.client.checksums import without_checksums
 from raftfs.copying import backup
 from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
 from tests.support.host_resources import skip_unsupported
@@ -67,7 +68,7 @@ def run_backup_command(cluster: LocalCluster, *arguments: object, check: bool = 
 
 
 def _command_line(arguments: tuple[object, ...]) -> list[str]:
-    return [sys.executable, "-m", "raftfs_cli", "backup", *map(str, arguments)]
+    return [*raftfs_command(), "backup", *map(str, arguments)]
 
 
 def _environment(cluster: LocalCluster) -> dict[str, str]:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import secrets
 import subprocess
-import sys
 
 import pytest
 
 from raftfs.errors import DeadlineExceeded
 from raftfs.testing import LocalCluster
+from raftfs.testing.processes import raftfs_command
 from tests.support.byte_search import files_containing
 from tests.support.clusters import NO_ELECTIONS, WAIT_S_MAX, run_cluster, wait_caught_up, wait_until
 
@@ -25,7 +25,7 @@ def locations_of_secret(cluster: LocalCluster, node: str) -> set[str]:
 
 
 def run_cli(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "raftfs_cli", *arguments]
+    command = [*raftfs_command(), *arguments]
     return subprocess.run(command, env=os.environ | cluster.environment, capture_output=True, text=True)
 
 

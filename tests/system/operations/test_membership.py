@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Sequence
 
 import pytest
@@ -14,6 +13,7 @@ from raftfs.client import Client
 from raftfs.errors import Conflict, NotFound, Unavailable
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
+from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
 from tests.support.http_requests import status_of
@@ -140,7 +140,7 @@ def test_invalid_membership_changes_are_rejected() -> None:
         # A command that waits for a node that never starts fails after its --timeout.
         words = ["cluster", "add", "n4", "--peer", "127.0.0.1:1", "--url", "http://127.0.0.1:2", "--timeout", "2"]
         done = subprocess.run(
-            [sys.executable, "-m", "raftfs_cli", "--endpoint", cluster.url, *words],
+            [*raftfs_command(), "--endpoint", cluster.url, *words],
             capture_output=True,
             text=True,
             check=False,

@@ -6,7 +6,6 @@ import asyncio
 import pickle
 import re
 import ssl
-import sys
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ from raftfs.common.net import certificates
 from raftfs.common.net.tls import client_context, frontend_credentials
 from raftfs.config import FrontendTLS
 from raftfs.errors import ConfigError, InvalidRequest, NotTrusted, Unavailable
+from raftfs.testing.processes import raftfs_command
 from raftfs_cli.main import run
 from raftfs_cli.terminal import exit_codes
 from tests.support.ports import free_address
@@ -69,7 +69,7 @@ async def test_command_and_server_log_name_an_expired_certificate(tmp_path: Path
     ca = valid_certificate(tmp_path / "ca", "x").ca
     files = issue_with_validity(tmp_path / "ca", tmp_path, "server", start_days=-2, end_days=-1)
     async with running_server(frontend_credentials(FrontendTLS(cert=files.cert, key=files.key))) as url:
-        words = [sys.executable, "-m", "raftfs_cli", "ls", "/", "--endpoint", url, "--ca", ca]
+        words = [*raftfs_command(), "ls", "/", "--endpoint", url, "--ca", ca]
         command = await asyncio.create_subprocess_exec(*words, stderr=asyncio.subprocess.PIPE)
         _, message = await command.communicate()
     assert b"renew that certificate" in message

@@ -6,7 +6,6 @@ import asyncio
 import os
 import socket
 import subprocess
-import sys
 import uuid
 from collections.abc import Sequence
 from contextlib import closing
@@ -21,6 +20,7 @@ from raftfs.client import procfs
 from raftfs.interfaces.csi.existing_directories import local_volume_id
 from raftfs.interfaces.csi.node import messages
 from raftfs.interfaces.csi.node.rpc import Codec
+from raftfs.testing.processes import raftfs_command
 from tests.support.clusters import wait_until
 
 DRIVER = "csi.test"
@@ -74,7 +74,7 @@ class Machine:
         own = {"node": ["--driver-name", DRIVER, "--node-name", "node1", "--kubelet-dir", str(self.kubelet)]}
         own["node"] += plugin_options
         for program in programs:
-            command = [sys.executable, "-m", "raftfs_cli", "csi", program, "--state-dir", str(self.state)]
+            command = [*raftfs_command(), "csi", program, "--state-dir", str(self.state)]
             self.processes[program] = subprocess.Popen(
                 [*command, *own.get(program, [])], env=environment | self.cluster.environment
             )

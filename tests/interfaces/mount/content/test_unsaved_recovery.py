@@ -20,6 +20,7 @@ import pytest
 from raftfs import Client, LocalCluster
 from raftfs.common.disk.file_attributes import read_attributes
 from raftfs.interfaces.mount.content.unsaved_files import UnsavedFileRecord, list_unsaved
+from raftfs.testing.processes import raftfs_command
 from tests.interfaces.mount.conftest import MountProcess
 from tests.interfaces.mount.outages import pause_nodes
 from tests.support.clusters import wait_until
@@ -69,7 +70,7 @@ class Machine:
         return self.records()[-1]
 
     def run(self, *words: str, url: str | None = None) -> dict[str, Any]:
-        command = [sys.executable, "-m", "raftfs_cli", "--json", "-e", url or self.fs.options.endpoints[0], "mount"]
+        command = [*raftfs_command(), "--json", "-e", url or self.fs.options.endpoints[0], "mount"]
         done = subprocess.run([*self._prefix, *command, *words], capture_output=True, text=True)
         assert done.stdout, done.stderr
         result = json.loads(done.stdout)

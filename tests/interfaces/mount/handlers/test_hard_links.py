@@ -6,7 +6,6 @@ import errno
 import fcntl
 import os
 import subprocess
-import sys
 import tarfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
+from raftfs.testing.processes import raftfs_command
 from tests.interfaces.mount.conftest import MountProcess, SharedDirectory
 from tests.interfaces.mount.programs import run_program
 
@@ -158,7 +158,7 @@ def test_git_commits_and_clones_with_links(place: SharedDirectory, linking: list
 
 @pytest.mark.parametrize("option", ["link", "link=hard"])
 def test_unknown_value_of_the_link_option_is_rejected(option: str, tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "raftfs_cli", "mount", "-o", option, str(tmp_path)]
+    command = [*raftfs_command(), "mount", "-o", option, str(tmp_path)]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 2
     assert "link=copy" in done.stderr
