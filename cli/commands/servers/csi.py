@@ -141,7 +141,7 @@ def mounter(state_dir: StateDirectory, log_format: LogFormat = "plain") -> None:
 
     find_fusermount()
     set_up_logging("INFO", log_format, "mounter")
-    command = [sys.executable, "-m", "raftfs_cli", "mount", "--log-format", log_format]
+    command = [sys.executable, "-P", "-m", "raftfs_cli", "mount", "--log-format", log_format]
     options = AsyncClient(**connection.client_kwargs()).options
     serve(Mounter(state_dir, command, options), Mounter.run, exit_with_stdin=False)
 

@@ -67,6 +67,7 @@ class Machine:
         for name in ("kubelet/plugins_registry", "kubelet/pods", "host"):
             (directory / name).mkdir(parents=True)
         subprocess.run(["mount", "--bind", self.kubelet / "pods", directory / "host"], check=True)
+        (directory / "typer.py").write_text("raise SystemExit('imported from the working directory')\n")
 
     def start(self, *programs: str, plugin_options: Sequence[str] = ()) -> None:
         """Start "node" or "mounter". Both get the administrator's token, which they must not use."""
@@ -76,7 +77,7 @@ class Machine:
         for program in programs:
             command = [*raftfs_command(), "csi", program, "--state-dir", str(self.state)]
             self.processes[program] = subprocess.Popen(
-                [*command, *own.get(program, [])], env=environment | self.cluster.environment
+                [*command, *own.get(program, [])], env=environment | self.cluster.environment, cwd=self.directory
             )
         wait_until("the plugin's socket", self._is_listening)
 
