@@ -35,6 +35,8 @@ RETRIED_WITH_ACK_ALL: Final = RETRIED_BY_FRONTENDS - {errors.Unavailable.code}
 which must be reported to the client."""
 
 _ADMISSION_STATUSES: Final = (401, 403, 429)  # sent before the server looks up the idempotency key
+_ROUTING_ERRORS: Final = _error_codes(errors.NoSuchRoute, errors.MethodNotAllowed)
+"""These precede the lookup too. During an upgrade, an older server may reject a route that a newer one has served."""
 
 
 class RetryDecision(Enum):
@@ -71,8 +73,9 @@ def classify_response(
     is True if the cluster records the outcome under an idempotency key, which excludes the parts of an upload."""
     retryable = code in retried
     # A rejection also settles earlier attempts, because the server looks up the idempotency key first. That does not
-    # hold if it fails or does not admit the caller. Without a key, an earlier attempt may have caused a 404 or 409.
-    looked_up = status < 500 and status not in _ADMISSION_STATUSES and (has_key or status not in (404, 409))
+    # hold if it fails or does not admit the request. Without a key, an earlier attempt may have caused a 404 or 409.
+    admitted = status not in _ADMISSION_STATUSES and code not in _ROUTING_ERRORS
+    looked_up = status < 500 and admitted and (has_key or status not in (404, 409))
     maybe_applied = write and outcome != "not_applied"
     return AttemptClassification(
         retryable, maybe_applied, definitive=outcome == "applied" or (looked_up and not retryable)

@@ -86,7 +86,7 @@ def test_definitive_response_resolves_an_unknown_outcome() -> None:
     assert state.final_error(last) is last.error
 
 
-@pytest.mark.parametrize("error", [errors.StorageFull, errors.Unauthorized, errors.Forbidden])
+@pytest.mark.parametrize("error", [errors.StorageFull, errors.Unauthorized, errors.Forbidden, errors.NoSuchRoute])
 def test_rejection_before_the_key_lookup_leaves_the_outcome_unknown(
     error: type[errors.RaftfsError],
 ) -> None:

@@ -93,6 +93,10 @@ CASES: dict[str, tuple[AttemptClassification, tuple[Decisions, Decisions]]] = {
     "frontend: not known": (frontend_attempt("unauthorized"), REJECTED),
     "client: not allowed": (client_attempt("forbidden"), REJECTED),
     "frontend: not allowed": (frontend_attempt("forbidden"), REJECTED),
+    "client: an older server lacks the route": (client_attempt("no_such_route"), REJECTED),
+    "frontend: an older node lacks the route": (frontend_attempt("no_such_route"), REJECTED),
+    "client: an older server lacks the method": (client_attempt("method_not_allowed"), REJECTED),
+    "frontend: an older node lacks the method": (frontend_attempt("method_not_allowed"), REJECTED),
     # Rejected after the idempotency key was looked up.
     "client: malformed": (client_attempt("invalid_request"), DEFINITIVE),
     "frontend: malformed": (frontend_attempt("invalid_request"), DEFINITIVE),
