@@ -99,7 +99,9 @@ async def test_relay_that_delays_a_write_is_bypassed_and_not_chosen_again(tmp_pa
 @pytest.mark.deep
 @pytest.mark.parametrize("bytes_per_s", [1, MBIT], ids=["cut", "slow"])
 async def test_bad_link_between_followers_is_avoided(tmp_path: Path, bytes_per_s: int) -> None:
-    async with measured_cluster(tmp_path) as cluster:
+    # If the other member's link seemed much faster, the leader would bypass the relay and never try the hop.
+    async with measured_cluster(tmp_path, mbit=40) as cluster:
+        cluster.network.limit(math.inf)
         relay, other = next_chain(cluster)
         cluster.network.pair_bytes_per_s[frozenset((relay, other))] = bytes_per_s
         await upload(cluster, 6, ack="all")
