@@ -49,6 +49,7 @@ def test_internal_errors_hide_secrets(tmp_path: Path, monkeypatch: pytest.Monkey
     customization = SITE_CUSTOMIZATION.format(functions={function for function, _ in FAULTS})
     (tmp_path / "sitecustomize.py").write_text(customization, encoding="utf-8")
     monkeypatch.setenv("PYTHONPATH", f"{tmp_path}{os.pathsep}{ROOT}")
+    monkeypatch.delenv("RAFTFS_LANE", raising=False)  # some faults are in the fast path
     events = tmp_path / "events"
     events.touch()
     cluster = LocalCluster(1, tmp_path / "cluster", auth=True, tls=False, s3=True, workers=1)
