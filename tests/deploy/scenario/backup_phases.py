@@ -18,13 +18,20 @@ _BACKUPS: Final = "/var/backups/raftfs"
 _SECOND_MEMBERS: Final = ("r1", "r2", "r3")
 _COPY: Final = "/srv/backups"
 
+# Keeps the service running after its backup is complete, as a long verification or off-site step does.
+_DROP_INS: Final = "/run/systemd/system/raftfs-backup.service.d"
+_PROLONG_SERVICE: Final = f"""mkdir {_DROP_INS}
+printf '[Service]\\nExecStart=/bin/sleep 20\\n' > {_DROP_INS}/prolong.conf
+systemctl daemon-reload"""
+
 
 async def back_up(trial: Scenario) -> None:
-    """The timer catches up on a missed backup. Another backup is taken on demand, and its restore is rehearsed."""
+    """The timer catches up on a missed backup. Another is requested while that one runs, and its restore rehearsed."""
     site = trial.site
     async with site.connect() as client:
         for path, data in _FILES.items():
             await client.write(path, data, parents=True)
+    await site.run(_HOST, _PROLONG_SERVICE)
     timer = "raftfs-backup.timer"
     stamp = f"/var/lib/systemd/timers/stamp-{timer}"
     await site.run(_HOST, f"systemctl stop {timer}; touch --date '2 days ago' {stamp}; systemctl start {timer}")
@@ -36,6 +43,7 @@ async def back_up(trial: Scenario) -> None:
     await site.play("backup.yml")
     if (count := await _count_backups(trial)) != 2:
         raise CheckFailed(f"there should be two backups, not {count}")
+    await site.run(_HOST, f"rm -r {_DROP_INS} && systemctl daemon-reload")
     expect_output(await site.play("restore.yml", variables={"raftfs_restore_rehearse": True}), "Rehearsed: backup")
 
 

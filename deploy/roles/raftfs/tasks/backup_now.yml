@@ -12,7 +12,22 @@
     fail_msg: "Backups are not configured on {{ inventory_hostname }}. Add it to raftfs_backups and run site.yml."
     quiet: true
 
-# `systemctl start` waits for the end of the backup, also if one is already running; the module for services does not.
+- name: Check for a running backup
+  ansible.builtin.command:  # noqa: command-instead-of-module
+    argv: [systemctl, show, --property, ActiveState, --value, raftfs-backup.service]
+  register: raftfs_backup_state
+  changed_when: false
+  check_mode: false
+
+# `systemctl start` waits for the end of the backup; the module for services does not. If one is running, it only joins
+# that one, which lacks the latest writes. The earlier backup's result does not matter, because a new one follows.
+- name: Wait for the running backup
+  ansible.builtin.command:  # noqa: command-instead-of-module
+    argv: [systemctl, start, raftfs-backup.service]
+  changed_when: false
+  failed_when: false
+  when: raftfs_backup_state.stdout == 'activating'
+
 - name: Create a backup
   ansible.builtin.command:  # noqa: command-instead-of-module
     argv: [systemctl, start, raftfs-backup.service]
