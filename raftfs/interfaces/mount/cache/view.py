@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from raftfs.common import paths
-from raftfs.common.revisions import StoreRevision
+from raftfs.common.revisions import FileRevision, StoreRevision
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.interfaces.mount.cache import replies
 from raftfs.interfaces.mount.cache.access_checks import AccessGuard, PermittedCall
@@ -39,6 +39,7 @@ _LINK_OVERRIDE_S: Final = 10.0  # how long after ``link`` its caller may compare
 _ROOT_TTL_S: Final = 600
 """How long the kernel caches the mounted directory's attributes, unless the mount invalidates them. This lets `umount`
 and `stat` work without a cluster, and after the mount process has died."""
+_INVALIDATING: Final = FileRevision(-1)  # the ``page_cache_revision`` while the kernel drops a file's pages
 
 
 class DirectoryCheck(NamedTuple):
@@ -410,8 +411,11 @@ class CachedView:
             async with self._invalidation_locks.setdefault(node.node_id, asyncio.Lock()):
                 if node.page_cache_revision != (revision := node.entry.contents_revision):
                     self.kernel.invalidate_open_inode(node)  # now, so that no timer does it later
+                    node.page_cache_revision = _INVALIDATING
                     await self._invalidate_pages(node)
-                    node.page_cache_revision = revision
+                    # A write that was rejected meanwhile may have left its data in the page cache.
+                    if node.page_cache_revision == _INVALIDATING:
+                        node.page_cache_revision = revision
 
     async def write_back_and_drop_pages(self, node: Inode) -> None:
         """Invalidate a file's pages, so that the kernel first writes those that were modified through a mapping."""

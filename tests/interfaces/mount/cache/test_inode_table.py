@@ -99,3 +99,23 @@ async def test_no_invalidation_is_in_flight_after_revalidation() -> None:
         view = CachedView(store, tree, Owner(0, 0, 0o22), CacheValidator(store, tree), invalidate_pages, print, print)
         assert await asyncio.gather(revalidate(), revalidate()) == [0, 0]
     assert node.page_cache_revision == 2
+
+
+async def test_a_write_that_is_rejected_during_an_invalidation_needs_another_one() -> None:
+    """A program changes a mapped page after the kernel has dropped the old ones, but before the mount knows that."""
+    invalidations = list[Inode]()
+
+    async def invalidate_pages(node: Inode) -> None:
+        invalidations.append(node)
+        if len(invalidations) == 1:
+            node.page_cache_revision = 0  # as ``OpenFiles.write`` records a rejection
+
+    tree = InodeTable("/", observed_entry("/", 1, 0))
+    node = tree.get_add_or_replace(tree.root, "f", observed_entry("/f", 2, 7))
+    node.ref_count = 1
+    async with MountClient(endpoints="http://127.0.0.1:1") as store:  # no request is sent
+        view = CachedView(store, tree, Owner(0, 0, 0o22), CacheValidator(store, tree), invalidate_pages, print, print)
+        for _ in range(3):
+            await view.invalidate_old_pages(node)
+    assert len(invalidations) == 2
+    assert node.page_cache_revision == 2
