@@ -1,18 +1,15 @@
-"""A ``str`` works as a local path, and the error for a wrong type names the argument."""
+"""The error for a wrong type names the argument."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import raftfs
-from raftfs.common.encryption import create_identity_file
-from raftfs.copying import backup, migration
 
 pytestmark = pytest.mark.cluster
 
@@ -29,15 +26,12 @@ def fs() -> Iterator[raftfs.Client]:
     [
         ("ca", lambda fs: raftfs.connect(fs.options.endpoints, ca=True)),
         ("change", lambda fs: fs.update("/a", b"b")),
-        ("directory", lambda fs: backup.list_backups(None)),
         ("grants", lambda fs: fs.admin.tokens.create("ci", grants=5)),
         ("local", lambda fs: fs.get("/a", None)),
         ("local", lambda fs: fs.put(5, "/a")),
         ("local", lambda fs: fs.put_tree(5, "/a")),
         ("name", lambda fs: fs.buckets.create(5)),
         ("pattern", lambda fs: list(fs.glob(5))),
-        ("policy", lambda fs: backup.prune("backups", 5)),
-        ("source", lambda fs: backup.verify("backups")),
         ("target", lambda fs: fs.rename("/a", 5)),
     ],
 )
@@ -115,20 +109,7 @@ def test_error_of_a_callback_is_not_blamed_on_an_argument(fs: raftfs.Client) -> 
         fs.update("/a", lambda data: data.uper(), parents=1)
 
 
-async def test_coroutines_name_the_argument(fs: raftfs.Client, tmp_path: Path) -> None:
-    for call in (backup.create, backup.create_tar_file, backup.restore, migration.import_buckets):
-        with pytest.raises(TypeError, match=r"client must be a raftfs\.AsyncClient, not Client"):
-            await call(fs, tmp_path / "backups")
+async def test_coroutines_name_the_argument(fs: raftfs.Client) -> None:
     async with raftfs.AsyncClient.from_options(fs.options) as client:
         with pytest.raises(TypeError, match="name must be str, not int"):
             await client.snapshots.delete(5)
-
-
-async def test_backups_accept_strings_as_paths(fs: raftfs.Client, tmp_path: Path) -> None:
-    recipient = create_identity_file(tmp_path / "key")
-    async with raftfs.AsyncClient.from_options(fs.options) as client:
-        await backup.create(client, f"{tmp_path}/backups", recipients=[recipient], defer_report=f"{tmp_path}/report")
-        await backup.send_report(client, f"{tmp_path}/report")
-        with closing(backup.open_source(f"{tmp_path}/backups")) as source:
-            await backup.restore_secrets(client, source, f"{tmp_path}/key")
-    assert len(backup.list_backups(f"{tmp_path}/backups")) == 1

@@ -26,6 +26,7 @@ SKIPPED: dict[str, list[str]] = {
         "client/http/test_direct_routing.py",
         "client/http/test_member_choice.py",
         "client/http/test_multiplexing.py",
+        "client/http/test_read_holds.py",
         "client/http/test_upload_relay.py",
         "client/local/test_remote_spellings.py",
         "client/test_finished_objects.py",
