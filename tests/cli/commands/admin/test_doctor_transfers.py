@@ -43,7 +43,7 @@ del socket.TCP_NOTSENT_LOWAT
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[LocalCluster]:
     with run_cluster(auth=True, tls=True, **NO_ELECTIONS) as cluster:
         yield cluster
