@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from raftfs.common.http import HttpMetrics, HttpServer, Request, Response
 from raftfs.common.http.admission.policy import RequestClass
 from raftfs.common.http.admission_ticket import Ticket
+from raftfs.common.http.response import health_response
 
 SIZES = {RequestClass.SMALL_WRITE: 100, RequestClass.MEDIUM_WRITE: 300_000, RequestClass.LARGE_WRITE: 6_000_000}
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -25,8 +26,11 @@ class RecordingApp:
         self.metrics = HttpMetrics()
         self.stored: dict[str, bytes] = {}
         self.timeouts_s: list[float] = []
+        self.is_transferring = False
 
     async def respond(self, request: Request) -> Response:
+        if request.route == "readyz":
+            return health_response([], verbose=False, transferring=self.is_transferring)
         self.stored[request.path] = await request.body.read_all(10_000_000)
         self.timeouts_s.append(request.timeout_s)
         return Response()

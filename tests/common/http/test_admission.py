@@ -165,6 +165,7 @@ async def test_gateway_passes_on_the_lasting_rejection_of_a_new_upload(site: Sit
         yield bytes(2_000_000)
 
     site.fill(RequestClass.LARGE_WRITE)
+    site.app.is_transferring = True  # otherwise the server counts as stalled, and the attempt ends before its rejection
     async with GatewayClient(site.url, direct=False) as store, asyncio.timeout(3 * limits.RELAYED_START_S_MAX):
         with pytest.raises(Overloaded):
             await store.stage_upload("a" * 32, "/a", pieces(), 2_000_000)
