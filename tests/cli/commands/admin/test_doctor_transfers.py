@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from raftfs import limits
 from raftfs.testing import LocalCluster
 from tests.cli.commands.admin.doctor_reports import findings_about
 from tests.support.clusters import NO_ELECTIONS, run_cluster, run_raftfs, wait_caught_up, wait_until
@@ -63,11 +64,12 @@ def restart(cluster: LocalCluster, name: str, setup: str, launcher: Sequence[str
     cluster.start(name, program=[*launcher, sys.executable, "-P", "-c", code])
 
 
-def test_check_changes_nothing_even_under_object_lock_and_a_quota(cluster: LocalCluster) -> None:
+def test_check_changes_nothing_even_under_object_lock_and_a_full_quota(cluster: LocalCluster) -> None:
     with cluster.client() as fs:
         fs.mkdir("/team")
         fs.admin.retention.enable("/team", mode="compliance", days=1)
-        fs.admin.quotas.set("/team", bytes_max=1)
+        fs.write("/team/f", bytes(limits.DOCTOR_TRANSFER_BYTES))
+        fs.admin.quotas.set("/team", bytes_max=limits.DOCTOR_TRANSFER_BYTES)
         limited = fs.admin.tokens.create("limited", ["reader:/a", "writer:/team"])
         revision = fs.revision()
         reports = [doctor(cluster), doctor(cluster, limited)]
@@ -77,6 +79,17 @@ def test_check_changes_nothing_even_under_object_lock_and_a_quota(cluster: Local
         assert all(member["node"]["verifies_pages"] for member in report["members"])
     assert count_open_uploads(cluster.data_dir(cluster.leader())) == 0
     assert [len(report["usage"]) for report in reports] == [3, 0]
+
+
+def test_quota_below_the_size_of_the_check_is_no_fault(cluster: LocalCluster) -> None:
+    with cluster.client() as fs:
+        fs.mkdir("/team")
+        fs.admin.quotas.set("/team", bytes_max=1000)
+        token = fs.admin.tokens.create("limited", ["writer:/team"])
+    report = doctor(cluster, token)
+    (reason,) = report["transfers"]["not_checked"]
+    assert reason.startswith("the quota of /team is 1000 bytes")
+    assert not findings_about(report, "upload")
 
 
 def test_reader_is_told_that_nothing_was_written(cluster: LocalCluster) -> None:
