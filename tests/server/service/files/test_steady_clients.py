@@ -72,16 +72,18 @@ def test_ten_long_uploads_keep_their_rate_and_spill_nothing(tmp_path: Path, rate
 def test_steady_uploads_leave_the_window_and_half_of_the_memory_to_fast_ones(tmp_path: Path) -> None:
     data = bytes(CHUNK)
     count = limits.UPLOADS_PARKED_BYTES_MAX // CHUNK + 2
+    piece_bytes = MIB // 8
 
     async def scenario(memory: UploadMemory) -> None:
-        steady = asyncio.gather(*(receive(memory, paced(data, 2e6, MIB // 8)) for _ in range(count)))
+        steady = asyncio.gather(*(receive(memory, paced(data, 2e6, piece_bytes)) for _ in range(count)))
         await asyncio.sleep(1.8)
         assert (memory.used, memory.window.used) == (limits.UPLOADS_BYTES_MAX // 2, 0)
         async with asyncio.timeout(0.001):
             await receive(memory, paced(data, math.inf, MIB))
         await steady
 
-    assert spilled_bytes_of(tmp_path, scenario) == 2 * CHUNK
+    # A complete chunk does not wait until its last piece is on disk.
+    assert 2 * (CHUNK - piece_bytes) <= spilled_bytes_of(tmp_path, scenario) <= 2 * CHUNK
 
 
 @pytest.mark.parametrize(("first_bytes", "rate"), [(0, 5e5), (3 * MIB, 1.0)], ids=["crawling", "stalled"])
