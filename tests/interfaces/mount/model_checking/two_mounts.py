@@ -21,12 +21,14 @@ import random
 import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from tests.interfaces.mount.conftest import wait_for_kernel_cache_expiry
 from tests.interfaces.mount.model_checking.single_mount import fallocate, write_mapped
 from tests.interfaces.mount.model_checking.trace import OperationTrace, read_path, result_or_errno
+from tests.support.clusters import wait_until
 
 _ROUNDS: Final = 25
 _ACTIONS_MAX: Final = 12
@@ -85,10 +87,14 @@ class TwoMountCheck:
         self._expected = bytearray(self._rng.randbytes(self._rng.choice([10, 5000, 50_000])))
         self._trace.record(f"{machine}: overwrites with {len(self._expected)}")
         file = os.open(path, os.O_WRONLY | os.O_TRUNC | self._rng.choice([0, os.O_APPEND]))
+        old_name = self._name
         self._change_metadata_or_name()
         os.write(file, self._expected)
         self._close(file)
         self._compare_contents()
+        if self._name != old_name:  # opening the new name does not refresh a descriptor of the old one; the watch does
+            with suppress(AssertionError):  # the comparison below adds the trace
+                wait_until("the watch", lambda: all(os.pread(one, 100_000, 0) == self._expected for one in readers))
         for machine, reader in enumerate(readers):
             found = os.pread(reader, 100_000, 0)
             self._trace.assert_equal(f"what {machine} reads through an older descriptor", found, bytes(self._expected))
