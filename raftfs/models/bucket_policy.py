@@ -10,7 +10,6 @@ import json
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
@@ -19,7 +18,6 @@ from raftfs.models.base import _Request, _Response
 ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
-COVERING_SHARE_SID: Final = "RaftfsPublicShare"
 _GET: Final = "s3:GetObject"
 _LIST: Final = "s3:ListBucket"
 _LOCATE: Final = "s3:GetBucketLocation"
@@ -249,53 +247,3 @@ def parse_strings(value: Any, name: str) -> list[str]:
     if not values or not all(isinstance(one, str) for one in values):
         raise MalformedPolicy(f"{name} must be a string or a list of strings")
     return values
-
-
-class SharedKey(NamedTuple):
-    """A public share inside a bucket. ``key`` is a file's key, or a directory's prefix (empty for the bucket)."""
-
-    key: str
-    is_directory: bool
-    allows_listing: bool
-    expires_at_ms: int | None
-
-
-def add_statements(document: str | None, bucket: str, shares: Sequence[SharedKey]) -> str | None:
-    """Return the document with statements that describe these shares; unchanged if there are none."""
-    if not shares:
-        return document
-    statements = []
-    for share in shares:
-        pattern = re.sub(r"[*?$]", r"${\g<0>}", share.key) + "*" * share.is_directory
-        condition = _expiry_condition(share.expires_at_ms)
-        statements.append(_build_statement(_GET, f"{bucket}/{pattern}", condition))
-        if share.is_directory and share.allows_listing:
-            statements.append(_build_statement(_LIST, bucket, condition | {"StringLike": {"s3:prefix": [pattern]}}))
-    return _append_statements(document, statements)
-
-
-def add_covering_statements(document: str | None, bucket: str, *, lists: bool) -> str:
-    """Return the document with statements for a share of the whole bucket, in the form that ``mc`` calls download.
-    They omit the share's expiry, because ``mc`` cannot remove a statement with that condition."""
-    statements = [{"Sid": COVERING_SHARE_SID, **_build_statement(_GET, f"{bucket}/*", {})}]
-    if lists:
-        statements.append(_build_statement(_LIST, bucket, {}) | {"Action": [_LOCATE, _LIST]})
-    return _append_statements(document, statements)
-
-
-def _append_statements(document: str | None, statements: list[dict[str, Any]]) -> str:
-    policy = {"Version": _VERSIONS[0]} if document is None else json.loads(document)
-    policy["Statement"] = [*_statements_of(document), *statements]
-    return json.dumps(policy, ensure_ascii=False, separators=(",", ":"))
-
-
-def _expiry_condition(expires_at_ms: int | None) -> dict[str, Any]:
-    if expires_at_ms is None:
-        return {}
-    expiry = datetime.fromtimestamp(expires_at_ms // 1000, UTC)
-    return {"DateLessThan": {"aws:CurrentTime": f"{expiry:%Y-%m-%dT%H:%M:%SZ}"}}
-
-
-def _build_statement(action: str, resource: str, condition: dict[str, Any]) -> dict[str, Any]:
-    statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": [action], "Resource": [ARN + resource]}
-    return {**statement, "Condition": condition} if condition else statement

@@ -12,14 +12,13 @@ from raftfs.interfaces.s3.operations import covering_shares, legacy_format_5, pu
 from raftfs.interfaces.s3.protocol.errors import S3Error, already_applied
 from raftfs.models import ShareEntry
 from raftfs.models.bucket_policy import (
-    COVERING_SHARE_SID,
     AnonymousAccess,
     MalformedPolicy,
     UnsupportedPolicy,
-    add_covering_statements,
     parse_policy,
     supported_access,
 )
+from raftfs.models.share_statements import COVERING_SHARE_SID, add_covering_statements
 
 
 async def get_policy(call: S3Call) -> Response:

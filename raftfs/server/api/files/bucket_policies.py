@@ -8,7 +8,8 @@ from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import public_share_name
 from raftfs.errors import InvalidRequest, NotFound
-from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, SharedKey, add_statements, parse_policy
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, parse_policy
+from raftfs.models.share_statements import SharedKey, add_statements
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
