@@ -2,14 +2,18 @@
 
 A policy is reduced to *patterns*. A pattern is a key, or a key prefix followed by ``*``. The nodes parse the document
 themselves, so the stored document always describes the access that they grant.
+
+Nothing enforces a ``Deny``. It is accepted only if it takes nothing away from what the policy allows, and, as on MinIO,
+it says nothing about signed requests.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from typing import Any, Final, NamedTuple
 
 from raftfs import limits
@@ -18,19 +22,20 @@ from raftfs.models.base import _Request, _Response
 ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
-_GET: Final = "s3:GetObject"
-_LIST: Final = "s3:ListBucket"
+GET: Final = "s3:GetObject"
+LIST: Final = "s3:ListBucket"
+_GET_VERSION: Final = "s3:GetObjectVersion"
 _LOCATE: Final = "s3:GetBucketLocation"
 _LIST_UPLOADS: Final = "s3:ListBucketMultipartUploads"
-_OBJECT_WRITES: Final = {
-    "s3:PutObject": "put",
-    "s3:DeleteObject": "delete",
-    "s3:AbortMultipartUpload": "abort-uploads",
-    "s3:ListMultipartUploadParts": "list-parts",
-}
+_WRITES: Final = {"s3:PutObject": "put", "s3:DeleteObject": "delete", "s3:AbortMultipartUpload": "abort-uploads"}
 """S3 action → action of ``raftfs.common.permissions``."""
-_ACTIONS: Final = (_GET, _LIST, _LOCATE, _LIST_UPLOADS, *_OBJECT_WRITES)
-_UNSUPPORTED_IN_PATTERN: Final = re.compile(r"\?|\*.|\$\{", re.DOTALL)
+_UPLOAD_LISTINGS: Final = {"s3:ListMultipartUploadParts": "list-parts", _LIST_UPLOADS: "list-uploads"}
+"""Likewise. They serve anonymous writers, and grant nothing in a policy without writes."""
+_WRITER_ACTIONS: Final = _WRITES | _UPLOAD_LISTINGS
+_ACTIONS: Final = (GET, _GET_VERSION, LIST, _LOCATE, *_WRITER_ACTIONS)
+_BUCKET_ACTIONS: Final = (LIST, _LOCATE, _LIST_UPLOADS)
+_WILDCARD: Final = re.compile(r"[?*]|\$\{")
+_DENIED_ACTION: Final = re.compile(r"\*|s3:[a-z*?]+", re.IGNORECASE)
 
 
 class PolicyRequest(_Request):
@@ -66,48 +71,130 @@ class AnonymousAccess(NamedTuple):
         return "*" in self.readable and ("*" in self.listable or not with_listing)
 
 
+class Rule(NamedTuple):
+    """One action of a statement, with one pattern. For a listing, the pattern describes the requested prefix; for
+    other actions on the bucket, it is ``*``. ``statement`` names the statement in messages."""
+
+    statement: str
+    is_allowed: bool
+    action: str
+    pattern: str
+
+    @property
+    def is_write(self) -> bool:
+        return self.action in _WRITES
+
+    def explain(self, reason: str) -> str:
+        """Return the message for a rejection that this rule has caused."""
+        return f"{self.statement}: cannot {'allow' if self.is_allowed else 'deny'} {self.action}: {reason}"
+
+
 def matches(patterns: Iterable[str], key: str) -> bool:
     return any(key.startswith(one[:-1]) if one.endswith("*") else key == one for one in patterns)
 
 
+def find_overlap(ones: Collection[str], others: Collection[str]) -> tuple[str, str] | None:
+    """Return one pattern of each collection such that some key matches both, if there are any."""
+    if (found := _find_within(ones, others)) is not None:
+        return found
+    if (found := _find_within(others, ones)) is not None:
+        other, one = found
+        return one, other
+    return None
+
+
+def _find_within(inner: Collection[str], outer: Collection[str]) -> tuple[str, str] | None:
+    """Return a pattern of ``inner``, and one of ``outer`` that matches its shortest key."""
+    # A policy can have thousands of patterns, too many to call ``matches`` for each pair.
+    prefixes = tuple(one[:-1] for one in outer if one.endswith("*"))
+    keys = {one for one in outer if not one.endswith("*")}
+    for pattern in inner:
+        key = pattern.removesuffix("*")
+        if key in keys or key.startswith(prefixes):
+            return pattern, next(one for one in outer if matches([one], key))
+    return None
+
+
 def parse_policy(document: str, bucket: str) -> AnonymousAccess:
-    """Raises MalformedPolicy or UnsupportedPolicy, with a message that names the statement."""
-    granted: list[tuple[str, AnonymousAccess]] = []
+    """Raises MalformedPolicy or UnsupportedPolicy, with a message that names the statement and its action."""
+    return access_of(parse_rules(document, bucket))
+
+
+def parse_rules(document: str, bucket: str) -> list[Rule]:
+    """Return the rules of a policy, without the allowed ones that grant nothing. Raises like ``parse_policy``."""
+    rules = []
     for number, statement in enumerate(load_statements(document), 1):
         label = statement_label(number, statement)
         try:
-            granted.append((label, _parse_statement(statement, bucket)))
+            rules += _parse_statement(label, statement, bucket)
         except (MalformedPolicy, UnsupportedPolicy) as error:
-            raise type(error)(f"{label}: {error}") from None
-    combined = _combine([access for _, access in granted])
-    prefixes = tuple(one[:-1] for one in combined.readable if one.endswith("*"))
-    for label, access in granted:
-        # The listings and archives of the HTTP API reveal metadata and contents, not only names.
-        if not all(one.removesuffix("*").startswith(prefixes) for one in access.listable):
-            raise UnsupportedPolicy(
-                f"{label}: {_LIST} is supported only for keys that {_GET} also covers; allow {_GET} for them, or "
-                "restrict the listing with a condition on s3:prefix"
-            )
-    return combined
+            raise type(error)(f"{label}: {_describe_intent(statement)}{error}") from None
+    granted = _select_granted(rules)
+    denied = [rule for rule in rules if not rule.is_allowed]
+    _check_granted(granted)
+    _check_denied(denied, granted)
+    return granted + denied
 
 
 def supported_access(document: str | None, bucket: str) -> AnonymousAccess:
     """Like ``parse_policy``, for a policy as the nodes return it. The statements that they append for other public
     shares need not be supported, and are then skipped. Such statements allow no writes."""
-    granted = []
+    rules = []
     for statement in _statements_of(document):
         with suppress(MalformedPolicy, UnsupportedPolicy):
-            granted.append(_parse_statement(statement, bucket))
-    return _combine(granted)
+            rules += _parse_statement("", statement, bucket)
+    return access_of(_select_granted(rules))
 
 
-def _combine(granted: Sequence[AnonymousAccess]) -> AnonymousAccess:
+def access_of(rules: Sequence[Rule]) -> AnonymousAccess:
+    """Return the permissions in the result of ``parse_rules``."""
+    granted = {(rule.action, rule.pattern) for rule in rules if rule.is_allowed}
     return AnonymousAccess(
-        readable=sorted({one for access in granted for one in access.readable}),
-        listable=sorted({one for access in granted for one in access.listable}),
-        reveals_location=any(access.reveals_location for access in granted),
-        writable=sorted({one for access in granted for one in access.writable}),
+        readable=sorted(pattern for action, pattern in granted if action == GET),
+        listable=sorted(pattern for action, pattern in granted if action == LIST),
+        reveals_location=(_LOCATE, "*") in granted,
+        writable=sorted((_WRITER_ACTIONS[action], pattern) for action, pattern in granted if action in _WRITER_ACTIONS),
     )
+
+
+def _select_granted(rules: Sequence[Rule]) -> list[Rule]:
+    allowed = [rule for rule in rules if rule.is_allowed]
+    ignored = {_GET_VERSION}  # old versions stay private
+    if not any(rule.is_write for rule in allowed):
+        ignored.update(_UPLOAD_LISTINGS)
+    return [rule for rule in allowed if rule.action not in ignored]
+
+
+def _check_granted(granted: Sequence[Rule]) -> None:
+    readable_prefixes = tuple(one.pattern[:-1] for one in granted if one.action == GET and one.pattern.endswith("*"))
+    for rule in granted:
+        # The listings and archives of the HTTP API reveal metadata and contents, not only names.
+        if rule.action == LIST and not rule.pattern.removesuffix("*").startswith(readable_prefixes):
+            raise UnsupportedPolicy(
+                rule.explain(
+                    f"it is supported only for keys that {GET} also covers; allow {GET} for them, or restrict the "
+                    "listing with a condition on s3:prefix"
+                )
+            )
+        # A permission for a path also applies below it.
+        if rule.action in _WRITER_ACTIONS and not rule.pattern.endswith("*"):
+            raise UnsupportedPolicy(
+                f"{rule.statement}: writes to the single key {rule.pattern!r} are not supported; allow {rule.action} "
+                "for a prefix that ends in *"
+            )
+
+
+def _check_denied(denied: Sequence[Rule], granted: Sequence[Rule]) -> None:
+    for action in _ACTIONS:
+        grants = {rule.pattern: rule for rule in granted if rule.action == action}
+        denials = {rule.pattern: rule for rule in denied if rule.action == action}
+        if (found := find_overlap(denials, grants)) is not None:
+            denied_pattern, granted_pattern = found
+            reason = (
+                f"{grants[granted_pattern].statement} allows it, and a Deny cannot make exceptions; allow only what "
+                "should be public"
+            )
+            raise UnsupportedPolicy(denials[denied_pattern].explain(reason))
 
 
 def _statements_of(document: str | None) -> list[Any]:
@@ -172,40 +259,74 @@ def check_elements(statement: Any) -> None:
         raise MalformedPolicy(f"the element {name!r} is unknown")
 
 
-def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
+def _describe_intent(statement: Any) -> str:
+    """Return the words that name a statement's actions in a message, or "" if it is too malformed to have any."""
+    if not isinstance(statement, dict):
+        return ""
+    try:
+        actions = parse_strings(statement.get("Action", statement.get("NotAction")), "Action")
+    except MalformedPolicy:
+        return ""
+    verb = "deny" if statement.get("Effect") == "Deny" else "allow"
+    exception = "" if "Action" in statement else "all but "
+    names = ", ".join(one if one.isprintable() else repr(one) for one in actions)
+    return f"cannot {verb} {exception}{names}: "
+
+
+def _parse_statement(label: str, statement: Any, bucket: str) -> list[Rule]:
+    if isinstance(statement, dict) and statement.get("Effect") == "Deny":
+        return _parse_denial(label, statement, bucket)
     check_elements(statement)
-    if statement.get("Effect") == "Deny":
-        raise UnsupportedPolicy("the effect Deny is not supported; allow only the keys that should be public")
     if statement.get("Effect") != "Allow" or "Principal" not in statement:
-        raise MalformedPolicy("it needs a Principal, and the Effect Allow")
+        raise MalformedPolicy("it needs a Principal, and the Effect Allow or Deny")
     if statement["Principal"] not in EVERYONE:
         raise UnsupportedPolicy("only the principal * is supported; give a named client an access key instead")
     actions = set(map(_parse_action, parse_strings(statement.get("Action"), "Action")))
-    resources = [_parse_resource(one, bucket) for one in parse_strings(statement.get("Resource"), "Resource")]
-    keys = [one for one in resources if one is not None]
+    has_bucket, keys = _parse_resources(statement, bucket)
+    keys = list(map(_exact_pattern, keys))
     for action in sorted(actions):
-        is_for_objects = action == _GET or action in _OBJECT_WRITES
-        if not (keys if is_for_objects else None in resources):
-            raise MalformedPolicy(f"{action} needs a resource such as {ARN}{bucket}{'/*' * is_for_objects}")
-    listable = _parse_condition(statement["Condition"], actions) if statement.get("Condition", {}) != {} else ["*"]
-    return AnonymousAccess(
-        readable=keys if _GET in actions else [],
-        listable=listable if _LIST in actions else [],
-        reveals_location=_LOCATE in actions,
-        writable=_writable_patterns(actions, keys),
-    )
+        if action in _BUCKET_ACTIONS and not has_bucket:
+            raise MalformedPolicy(f"{action} needs a resource such as {ARN}{bucket}")
+        if action not in _BUCKET_ACTIONS and not keys:
+            raise MalformedPolicy(f"{action} needs a resource such as {ARN}{bucket}/*")
+    operator, prefixes = _parse_condition(statement, actions)
+    if operator == "StringEquals":
+        # mc writes this for the prefix *. The star is literal, which no pattern can express, so it grants nothing.
+        prefixes = [one for one in prefixes if "*" not in one]
+    prefixes = list(map(_exact_pattern, prefixes))
+    return [
+        Rule(label, True, action, pattern)
+        for action in sorted(actions)
+        for pattern in _patterns_of(action, keys, prefixes)
+    ]
 
 
-def _writable_patterns(actions: set[str], keys: list[str]) -> list[tuple[str, str]]:
-    writable = [(_OBJECT_WRITES[action], key) for action in sorted(actions & _OBJECT_WRITES.keys()) for key in keys]
-    for _, key in writable:
-        if not key.endswith("*"):  # a permission for a path also applies below it
-            raise UnsupportedPolicy(
-                f"writes to the single key {key!r} are not supported; allow a prefix that ends in *"
-            )
-    if _LIST_UPLOADS in actions:
-        writable.append(("list-uploads", "*"))
-    return writable
+def _parse_denial(label: str, statement: dict[str, Any], bucket: str) -> list[Rule]:
+    """Return rules for the actions that a policy can allow. Where a statement is ambiguous, they deny more."""
+    check_elements({name: value for name, value in statement.items() if name != "NotAction"})
+    if "Principal" not in statement:
+        raise MalformedPolicy("it needs a Principal")
+    if statement["Principal"] not in EVERYONE:
+        raise UnsupportedPolicy("only the principal * is supported; restrict a named client's own permissions instead")
+    actions = _parse_denied_actions(statement)
+    has_bucket, keys = _parse_resources(statement, bucket)
+    keys = list(map(_covering_pattern, keys))
+    # Any other condition, such as one that demands TLS or encryption, is meant for signed requests too.
+    _, prefixes = _parse_condition(statement, actions)
+    prefixes = list(map(_covering_pattern, prefixes))
+    if not has_bucket and "*" not in keys:  # on MinIO, BUCKET/* also matches the bucket
+        actions.difference_update(_BUCKET_ACTIONS)
+    return [
+        Rule(label, False, action, pattern)
+        for action in sorted(actions)
+        for pattern in _patterns_of(action, keys, prefixes)
+    ]
+
+
+def _patterns_of(action: str, keys: list[str], prefixes: list[str]) -> list[str]:
+    if action == LIST:
+        return prefixes
+    return ["*"] if action in _BUCKET_ACTIONS else keys
 
 
 def _parse_action(text: str) -> str:
@@ -215,31 +336,61 @@ def _parse_action(text: str) -> str:
     raise UnsupportedPolicy(f"the action {text!r} is not supported; a policy can allow only {', '.join(_ACTIONS)}")
 
 
-def _parse_resource(text: str, bucket: str) -> str | None:
-    """Return the pattern of keys, or None for the bucket itself."""
-    arn, slash, pattern = text.partition("/")
-    if arn != ARN + bucket:
-        raise MalformedPolicy(f"the resource {text!r} is neither {ARN}{bucket} nor inside it")
-    return _check_pattern(pattern) if slash else None
+def _parse_denied_actions(statement: dict[str, Any]) -> set[str]:
+    if "Action" in statement and "NotAction" in statement:
+        raise MalformedPolicy("it has both Action and NotAction")
+    element = "NotAction" if "NotAction" in statement else "Action"
+    named = set()
+    for text in parse_strings(statement.get(element), element):
+        if not _DENIED_ACTION.fullmatch(text):
+            raise UnsupportedPolicy(f"{text!r} is not an action of S3")
+        named |= {action for action in _ACTIONS if fnmatchcase(action.lower(), text.lower())}
+    return named if element == "Action" else set(_ACTIONS) - named
 
 
-def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
-    """Return the patterns of the prefixes that the condition allows to be listed."""
-    if actions == {_LIST} and isinstance(condition, dict) and len(condition) == 1:
+def _parse_resources(statement: dict[str, Any], bucket: str) -> tuple[bool, list[str]]:
+    """Return whether the statement names the bucket itself, and the keys that it names, with their wildcards."""
+    has_bucket = False
+    keys = []
+    for text in parse_strings(statement.get("Resource"), "Resource"):
+        arn, slash, key = text.partition("/")
+        if arn != ARN + bucket:
+            raise MalformedPolicy(f"the resource {text!r} is neither {ARN}{bucket} nor inside it")
+        if slash:
+            keys.append(key)
+        else:
+            has_bucket = True
+    return has_bucket, keys
+
+
+def _parse_condition(statement: dict[str, Any], actions: set[str]) -> tuple[str, list[str]]:
+    """Return the operator and the values that select the prefixes of listings. Without a condition, they select all."""
+    condition = statement.get("Condition", {})
+    if condition == {}:
+        return "StringLike", ["*"]
+    if actions == {LIST} and isinstance(condition, dict) and len(condition) == 1:
         ((operator, values),) = condition.items()
         if isinstance(values, dict) and [name.lower() for name in values] == ["s3:prefix"]:
             prefixes = parse_strings(next(iter(values.values())), "s3:prefix")
-            if operator == "StringLike" or (operator == "StringEquals" and "*" not in "".join(prefixes)):
-                return list(map(_check_pattern, prefixes))
+            if operator in ("StringLike", "StringEquals"):
+                return operator, prefixes
     raise UnsupportedPolicy(
-        f"the only supported Condition is StringEquals (without *) or StringLike on s3:prefix, for {_LIST} alone"
+        f"the only supported Condition is StringEquals or StringLike on s3:prefix, for {LIST} alone"
     )
 
 
-def _check_pattern(pattern: str) -> str:
-    if _UNSUPPORTED_IN_PATTERN.search(pattern):
-        raise UnsupportedPolicy(f"{pattern!r} has a variable or a wildcard; only a final * is supported")
-    return pattern
+def _exact_pattern(text: str) -> str:
+    """Return the pattern that matches the same keys as a text with wildcards."""
+    start = text.rstrip("*")
+    if _WILDCARD.search(start):
+        raise UnsupportedPolicy(f"{text!r} has a variable or a wildcard; only a final * is supported")
+    return text if start == text else f"{start}*"
+
+
+def _covering_pattern(text: str) -> str:
+    """Return a pattern that matches at least the keys that a text with wildcards or variables does."""
+    wildcard = _WILDCARD.search(text)
+    return text if wildcard is None else f"{text[: wildcard.start()]}*"
 
 
 def parse_strings(value: Any, name: str) -> list[str]:

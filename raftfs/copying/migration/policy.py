@@ -13,31 +13,33 @@ _ACTIONS: Final = ("s3:GetObject", "s3:GetBucketLocation", "s3:ListBucket")
 
 
 def supported_part(document: str, bucket: str) -> str | None:
-    """Return a policy with the permissions of ``document`` that raftfs supports, or None if there are none. A policy
-    that denies anything has none: without that statement, the others could allow more."""
+    """Return a policy with the permissions of ``document`` that raftfs supports, or None if there are none. It has none
+    if one of its denials is not supported, or restricts them: without that statement, they could allow more."""
     try:
         policy = json.loads(document)
-        statements = _as_list(policy["Statement"])
-        if any(statement["Effect"] != "Allow" for statement in statements):
-            return None
+        statements = sorted(_as_list(policy["Statement"]), key=canonical_text)
+        denials = [statement for statement in statements if statement["Effect"] != "Allow"]
     except (ValueError, KeyError, TypeError):
         return None
     accepted = list[dict[str, Any]]()
-    supported = None
     for action in _ACTIONS:
-        for statement in sorted(statements, key=canonical_text):
+        for statement in statements:
             patterns = _as_list(statement.get("Action", []))
-            if not any(fnmatchcase(action.lower(), str(pattern).lower()) for pattern in patterns):
+            if statement in denials or not any(fnmatchcase(action.lower(), str(one).lower()) for one in patterns):
                 continue
             part = {name: value for name, value in statement.items() if name != "Sid"} | {"Action": [action]}
-            candidate = json.dumps({**policy, "Statement": [*accepted, part]}, separators=(",", ":"))
-            try:
-                parse_policy(candidate, bucket)
-            except (MalformedPolicy, UnsupportedPolicy):
-                continue
-            accepted.append(part)
-            supported = candidate
-    return supported
+            if _render_if_supported(policy, [*accepted, part], bucket) is not None:
+                accepted.append(part)
+    return _render_if_supported(policy, [*accepted, *denials], bucket) if accepted else None
+
+
+def _render_if_supported(policy: dict[str, Any], statements: list[Any], bucket: str) -> str | None:
+    document = json.dumps({**policy, "Statement": statements}, separators=(",", ":"))
+    try:
+        parse_policy(document, bucket)
+    except (MalformedPolicy, UnsupportedPolicy):
+        return None
+    return document
 
 
 def canonical_text(value: Any) -> str:

@@ -262,8 +262,8 @@ async def test_cluster_in_use_keeps_what_it_has(clusters: Clusters) -> None:
 async def test_each_setting_of_a_bucket_fails_by_itself(clusters: Clusters) -> None:
     target = await clusters.start("b")
     bucket = BucketRecord(path="/site", versioning="Enabled", tags={"": "invalid"})
-    denial = PublicShareRecord(path="/site", policy=POLICY.replace("Allow", "Deny"))
-    reported = await copy(Configuration(buckets=[bucket], public_shares=[denial]), target)
+    unsupported = PublicShareRecord(path="/site", policy=POLICY.replace("GetObject", "GetObjectAcl"))
+    reported = await copy(Configuration(buckets=[bucket], public_shares=[unsupported]), target)
     assert [line.partition(":")[0] for line in reported] == [
         "1 bucket configuration (tags of /site)",
         "1 public share (/site)",
@@ -275,8 +275,8 @@ async def test_outdated_policy_is_removed_if_its_replacement_is_rejected(cluster
     target = await clusters.start("b")
     await target.buckets.create("site")
     await target.buckets.set_policy("site", POLICY)
-    denial = PublicShareRecord(path="/site", policy=POLICY.replace("Allow", "Deny"))
-    assert len(await copy(Configuration(public_shares=[denial]), target)) == 1
+    unsupported = PublicShareRecord(path="/site", policy=POLICY.replace("GetObject", "GetObjectAcl"))
+    assert len(await copy(Configuration(public_shares=[unsupported]), target)) == 1
     assert await target.buckets.show_policy("site") is None
 
 

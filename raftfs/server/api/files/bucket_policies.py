@@ -7,14 +7,15 @@ from functools import partial
 from raftfs.common import paths
 from raftfs.common.http import Request, Response, json_response
 from raftfs.common.net.tokens import public_share_name
-from raftfs.errors import InvalidRequest, NotFound
-from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, parse_policy
+from raftfs.errors import Forbidden, InvalidRequest, NotFound
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, access_of, parse_rules
 from raftfs.models.share_statements import SharedKey, add_statements
+from raftfs.server.api.files.policy_denials import require_not_shared, select_denied_reads
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
-from raftfs.server.service import WriteOptions
+from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.caller import current_caller
 from raftfs.server.state import Reader
@@ -54,10 +55,23 @@ class BucketPolicyRoutes(RouteGroup):
         path = bucket_path(request)
         require_role("publish", path)
         try:
-            access = parse_policy(body.document, path[1:])
+            rules = parse_rules(body.document, path[1:])
         except ValueError as error:
             raise InvalidRequest(str(error), outcome="not_applied") from None
-        await self._replace(path, BucketPolicy(body.document, access.readable, access.listable, access.writable), write)
+        if denials := select_denied_reads(rules):
+            check = partial(require_not_shared, path, denials, self.service.context.consensus.clocks.time_ms())
+            await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), check, needed="publish")
+        access = access_of(rules)
+        policy = BucketPolicy(body.document, access.readable, access.listable, access.writable)
+        try:
+            await self._replace(path, policy, write)
+        except Forbidden as error:
+            # The state machine does not read documents, so it cannot name the statement that grants the most.
+            granted = [rule for rule in rules if rule.is_allowed]
+            if not granted:
+                raise
+            cause = next((rule for rule in granted if rule.is_write), granted[0])
+            raise Forbidden(cause.explain(error.detail), outcome=error.outcome) from None
         return json_response({"document": body.document})
 
     @json_write_endpoint(

@@ -119,7 +119,7 @@ def test_a_listable_prefix_opens_no_other_listing_of_the_http_api(endpoint: Endp
 @pytest.mark.parametrize(
     ("change", "code", "reason"),
     [
-        ({"Effect": "Deny"}, "NotImplemented", "Deny"),
+        ({"Effect": "Deny"}, "NotImplemented", "statement 1 allows it"),
         ({"Principal": {"AWS": "arn:aws:iam::1:root"}}, "NotImplemented", "principal"),
         ({"Action": ["s3:GetObject", "s3:PutObjectAcl"]}, "NotImplemented", "s3:PutObjectAcl"),
         ({"Action": "s3:*"}, "NotImplemented", "s3:*"),
