@@ -18,7 +18,7 @@ from raftfs.common.protocol.misses import Miss
 from raftfs.common.thread_pool import to_thread
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidPath, RaftfsError
-from raftfs.interfaces.s3.auth.signature_v4 import Signer
+from raftfs.interfaces.s3.auth.signature_v4 import ANONYMOUS_SIGNER, Signer
 from raftfs.interfaces.s3.body import VerifiedBody
 from raftfs.interfaces.s3.bucket_settings import BucketSettings, BucketSettingsCache, new_version_header
 from raftfs.interfaces.s3.notify.position import DeliveryPositionFile
@@ -288,6 +288,8 @@ class S3Call:
         if not self.is_directory_key:
             version_id = settings.versioning.version_id(version_id or "", revision)
         headers = new_version_header(version_id) | settings.encryption_header
+        if self._signer is ANONYMOUS_SIGNER:  # the expiration names a lifecycle rule, which may select by tags
+            return headers
         return headers | settings.lifecycle.expiration_header(self.key, size, metadata)
 
 

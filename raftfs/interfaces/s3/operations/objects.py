@@ -123,6 +123,8 @@ async def _headers_for_caller(call: S3Call, entry: Entry) -> dict[str, str]:
     it no locked version, and it declines a request for an object's tags."""
     headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
     if call.store is call.anonymous_store:
+        headers.pop("x-amz-expiration", None)  # it names a lifecycle rule, which may select by tags
+        headers.pop("x-amz-tagging-count", None)  # older nodes send the tags
         return headers
     grants = await call.current_grants()  # here, a denial still closes the download
     if entry.object_lock is not None:

@@ -55,6 +55,7 @@ from raftfs.server.service.files.work_budget import OverBudget, run_within_budge
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.public_metadata import VisibleMetadata
 from raftfs.server.service.read_holds import Claim
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.required_actions import Need
@@ -112,7 +113,7 @@ class Files:
         found, info = await self._look_up(path, read, stat_path, required_actions.PAST_STAT, only_directory)
         if found.names_changed_ms and not can_list(found.path):
             found = msgspec.structs.replace(found, names_changed_ms=0)
-        found, info = self.with_bucket_state(found, info)
+        found, info = self.with_bucket_state(VisibleMetadata(current_caller()).in_stat(found), info)
         return msgspec.structs.replace(found, metadata={}) if only_directory else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
@@ -224,7 +225,7 @@ class Files:
     def _open_version(
         self, version: FileVersion, info: ReadInfo, revision: StoreRevision | None, caller: Caller
     ) -> OpenFile:
-        stat, info = self.with_bucket_state(version.stat, info)
+        stat, info = self.with_bucket_state(VisibleMetadata(caller).in_stat(version.stat), info)
         if stat is not version.stat:
             version = msgspec.structs.replace(version, stat=stat)
         hold = partial(self._hold_download, stat.path, info.revision if revision is None else revision, caller)
