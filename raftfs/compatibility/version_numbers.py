@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FORMAT_VERSION: Final = 9
+FORMAT_VERSION: Final = 10
 """The newest format of the replicated data (commands, results and tables) that this release supports."""
 
 FORMAT_VERSION_MIN: Final = 1
