@@ -84,3 +84,6 @@ class Since:
     PRUNING_NOTICES: Final = 9  # a record of the buckets whose history was pruned for space
     NAME_ENDS: Final = 9  # searches of a path's history skip, and no longer count, what cannot affect them
     LOCK_GAPS: Final = 9  # a locked version that became current again records when it was not
+
+    ENDING_PUBLIC_ACCESS: Final = 10  # shares end with their bucket, and public flags with a move or deletion
+    INDEPENDENT_SHARES: Final = 10  # a new policy, or a private write, does not concern the shares of other paths

@@ -40,7 +40,7 @@ class UndoneChange(_Response):
     - "lost": left unchanged, because its earlier version is no longer retained. For a directory, it can mean that the
       author's lifecycle rules have deleted old versions in it.
     - "skipped": left unchanged, because the change was copied from a backup or another cluster, and may be much older.
-      Also reports a bucket's setting or a lifecycle rule that needs your attention.
+      Also reports a bucket's setting or a lifecycle rule that needs your attention, and a revoked public ACL.
     - "failed": left unchanged, because the change was rejected, for example by object lock or a quota.
     """
 

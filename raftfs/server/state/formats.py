@@ -280,6 +280,12 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE locked_version ADD COLUMN gap_from INTEGER",
         "ALTER TABLE locked_version ADD COLUMN gap_to INTEGER",
     ),
+    10: (
+        # See ``tables.public_flags``.
+        "ALTER TABLE meta ADD COLUMN names_end_flags_after INTEGER NOT NULL DEFAULT 0",
+        # The path was a file when it was shared, so the share does not apply to a directory there.
+        "ALTER TABLE share ADD COLUMN is_of_file INTEGER NOT NULL DEFAULT 0",
+    ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 

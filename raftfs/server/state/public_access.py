@@ -169,6 +169,8 @@ class PublicAccessGuard:
     def _check_not_shared(self, path: str) -> None:
         check_path(path, self._meta.rules)
         for share in find_public_shares(self._db, path, self._meta.clock_ms):
+            if share.path != path and self._meta.format >= Since.INDEPENDENT_SHARES:
+                continue
             ends_with_write = share.revision is not None
             if _is_acl(share) and not ends_with_write and not is_share_suspended(self._db, share, path):
                 raise Rejected(

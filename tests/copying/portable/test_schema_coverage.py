@@ -43,7 +43,7 @@ CONFIGURATION = {
     "quota": "inode",
     "s3_key": "token",
     "setting": "",
-    "share": "id revision inode",
+    "share": "id revision inode is_of_file",
     "snapshot": "revision steady_end_ms",
     "token": "id is_workload bindings parent",
 }

@@ -75,8 +75,10 @@ from raftfs.server.service.authorization import (
     require_role,
 )
 from raftfs.server.service.bucket_cache import describe_directory, with_version_ids
+from raftfs.server.service.caller import current_caller
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo, ReadOptions
+from raftfs.server.service.public_metadata import VisibleMetadata
 from raftfs.server.state import Reader
 from raftfs.server.state.chunks.uploads import list_uploads, load_last_activity_ms
 from raftfs.server.state.commands import Page, Stat, UploadState
@@ -84,7 +86,7 @@ from raftfs.server.state.queries.listing import KeyPage, decode_listing_cursor, 
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.reads.entries import stat_path
 from raftfs.server.state.reads.exports import export_changed_small_files
-from raftfs.server.state.reads.listings import list_entries, list_key_page
+from raftfs.server.state.reads.listings import list_entries, list_key_page, without_ended_flags
 from raftfs.server.state.reads.position import read_revision_at_time
 from raftfs.server.state.tables.namespace import PRUNED_INODE, PRUNED_REVISION, decode_record
 
@@ -213,7 +215,7 @@ class ReadRoutes(RouteGroup):
         # A gateway caches this response under its stamp, so the stamp must describe exactly this entry.
         bucket = await when_cached(describe_directory, self.service.reader, stat)
         headers[BUCKET_STAMP] = bucket.stamp
-        if bucket.lifecycle_version:
+        if bucket.lifecycle_version and not is_share_visitor():
             headers[header_names.LIFECYCLE_VERSION] = str(bucket.lifecycle_version)
         return Response(headers=headers)
 
@@ -282,7 +284,7 @@ class ReadRoutes(RouteGroup):
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         authors = VisibleAuthors(is_wanted=wants_authors(request))
         await _load_authors(self.service, authors, [one.revision for one in page.entries])
-        respond = partial(_listing_response, page, info, authors)
+        respond = partial(_listing_response, VisibleMetadata(current_caller()).in_page(page), info, authors)
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
             return await to_thread(respond)
         return respond()
@@ -291,10 +293,11 @@ class ReadRoutes(RouteGroup):
         self, path: str, read: ReadOptions, query: QueryParameters, tops: Sequence[str]
     ) -> Response:
         list_keys = _build_key_reader(path, query, read.revision, tops)
+        visible = VisibleMetadata(current_caller())
         body, info = await self.service.files.query(
             None if tops else path,
             read,
-            lambda reader: _encode_compactly(list_keys(reader)),
+            lambda reader: _encode_compactly(list_keys(reader), visible),
             prefix=query.get("prefix") or "",
             needed="list",
             loop_steps_max=LOOP_LISTING_STEPS_MAX,
@@ -473,7 +476,7 @@ def _build_listing_reader(
     """Return a function that lists the requested page, limited to the roots ``tops``. Raises InvalidRequest."""
     if query.get("order") == "keys":
         list_keys = _build_key_reader(path, query, revision, tops)
-        return lambda reader: list_keys(reader).with_stats()
+        return lambda reader: reader.run_query(without_ended_flags, list_keys(reader).with_stats())
     limit, recursive = query.get("limit"), query.get("recursive")
     cursor, glob = query.get("cursor"), query.get("glob")
     time_ms = query.get("time_ms")
@@ -569,16 +572,17 @@ def json_read_response(value: object, info: ReadInfo) -> Response:
     return response
 
 
-def _encode_compactly(page: KeyPage) -> bytes:
+def _encode_compactly(page: KeyPage, visible: VisibleMetadata) -> bytes:
     """Encode the rows directly. A ``Stat`` for each of them would be the largest cost of a listing."""
     entries = []
     for path, (_, revision, size, _, modified_ms, content, content_type, encoded) in page.rows:
         record = decode_record(encoded)
         kind: Literal["file", "directory"] = "directory" if content is None else "file"
         contents_revision = FileRevision(record.contents_rev or revision)
+        metadata = visible.select(path, record.metadata)
         entries.append(
             KeyListingEntry(
-                path, kind, size, FileRevision(revision), modified_ms, record.metadata, contents_revision, content_type
+                path, kind, size, FileRevision(revision), modified_ms, metadata, contents_revision, content_type
             )
         )
     return key_listing.encode_page(KeyListingPage(entries, page.next, StoreRevision(page.revision)))

@@ -1,9 +1,9 @@
 """Shares: paths that can be read without a token, either through a share link or publicly.
 
 As with a token, only the SHA-256 digest of a link's secret is stored. A share refers to a path, not to the file that
-was there at its creation; only a share with a ``revision`` ends when the file's contents change. A share expires no
-later than the token that created it, except that it outlasts the sign-in on which a session or personal key depends.
-Expired shares are deleted when the next share is created.
+was there at its creation. It ends with its bucket, and one with a ``revision`` also when the file's contents change. A
+share expires no later than the token that created it, except that it outlasts the sign-in on which a session or
+personal key depends. Expired shares are deleted when the next share is created.
 
 A bucket policy is a single public share, so it is replaced, revoked and expired as a whole, and its document cannot
 outlive the access that it describes.
@@ -45,9 +45,10 @@ def _select(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Sh
 
 def _to_share(row: tuple[Any, ...]) -> Share:
     lists, policy = row[10:12] or (True, None)  # format 4 lacks these columns
-    (lineage,) = row[12:] or (None,)  # and format 5 this one
+    (lineage,) = row[12:13] or (None,)  # format 5 this one
+    (is_of_file,) = row[13:] or (False,)  # and format 9 this one
     decoded = None if policy is None else _policy_decoder.decode(policy)
-    return Share(*(*row[:9], bool(lists), decoded, decode_lineage(lineage)))
+    return Share(*(*row[:9], bool(lists), decoded, decode_lineage(lineage), bool(is_of_file)))
 
 
 def _encode_policy(policy: BucketPolicy) -> bytes:
@@ -76,8 +77,8 @@ def find_public_shares(db: sqlite3.Connection, path: str, now_ms: int) -> list[S
 
 
 def find_bucket_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:
-    """Return the public shares at or below a bucket's path, even expired ones, except those that S3 shows as ACLs: the
-    bucket's own share with listing, and the shares of file revisions."""
+    """Return the shares that end when a bucket's policy is deleted: the public ones at or below its path, even expired
+    ones, except the ACLs. Those are the bucket's own share with listing, and the shares of file revisions."""
     condition = (
         "digest IS NULL AND revision IS NULL AND path >= :path AND path < :path || '0'"  # '0' follows '/'
         " AND (path > :path || '/' OR path = :path AND (policy IS NOT NULL OR NOT lists))"
@@ -106,10 +107,34 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
 
 
 def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
-    """Return False if the share has expired, or is bound to a file revision whose contents were overwritten."""
+    """Return False if the share has expired, or is bound to a file revision whose contents were overwritten, or if a
+    directory has taken the place of its file."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
-    return share.revision is None or _file_contents_revision(db, share.path) == share.revision
+    if share.revision is not None:
+        return _file_contents_revision(db, share.path) == share.revision
+    if not share.is_of_file:
+        return True
+    found = namespace.find(db, share.path)
+    return found is None or not found.is_directory
+
+
+def mark_shares_of_files(db: sqlite3.Connection) -> None:
+    """Fill the column ``is_of_file`` of the shares that an earlier format has stored."""
+    for share in _select(db, "TRUE"):
+        _mark_if_of_file(db, share.name, share.path)
+
+
+def _mark_if_of_file(db: sqlite3.Connection, name: str, path: str) -> None:
+    found = namespace.find(db, path)
+    if found is not None and not found.is_directory:
+        db.execute("UPDATE share SET is_of_file = 1 WHERE name = ?", (name,))
+
+
+def end_shares_of_bucket(db: sqlite3.Connection, path: str) -> None:
+    """Revoke all links, public shares and the policy at or below a bucket's path."""
+    condition = "path = :path OR (path > :path || '/' AND path < :path || '0')"  # '0' follows '/'
+    db.execute(f"DELETE FROM share WHERE {condition}", {"path": path})
 
 
 def _file_contents_revision(db: sqlite3.Connection, path: str) -> int | None:
@@ -168,16 +193,18 @@ class ShareCommandHandler:
         )
         if not command.lists:
             self._db.execute("UPDATE share SET lists = 0 WHERE name = ?", (command.name,))
+        if self._meta.format >= Since.ENDING_PUBLIC_ACCESS:
+            _mark_if_of_file(self._db, command.name, command.path)
         return Result(Code.CREATED, self._meta.revision)
 
     def set_bucket_policy(self, context: CommandContext, command: SetBucketPolicy) -> Result:
         rules, now_ms, policy = self._meta.rules, self._meta.clock_ms, command.policy
         _validate_share_create(ShareCreate(command.name, command.path, creator=command.creator), rules)
         _validate_policy(command.path, policy, rules)
-        replaced, expiry_ms = (
-            find_bucket_policy_shares(self._db, command.path),
-            self._capped_expiry_time_ms(context, None),
-        )
+        replaced = find_bucket_policy_shares(self._db, command.path)
+        if policy is not None and self._meta.format >= Since.INDEPENDENT_SHARES:
+            replaced = [one for one in replaced if one.policy is not None]
+        expiry_ms = self._capped_expiry_time_ms(context, None)
         if policy is not None:
             if (entry := namespace.find(self._db, command.path)) is None or not entry.is_directory:
                 raise Rejected(Code.NOT_FOUND, f"there is no directory {command.path}")
@@ -207,7 +234,7 @@ class ShareCommandHandler:
 
     def store(self, share: Share, inode: int | None) -> int:
         """Store another cluster's share in place of the one with its name, and return its id. Its path need not exist,
-        because a share outlasts the deletion of its directory."""
+        because a share outlasts the deletion of a subdirectory."""
         rules = self._meta.rules
         plain = ShareCreate(
             share.name, share.path, share.digest, share.password, None, share.creator, lists=share.lists
@@ -243,6 +270,8 @@ class ShareCommandHandler:
             ),
         ).lastrowid
         assert share_id is not None
+        if self._meta.format >= Since.ENDING_PUBLIC_ACCESS:
+            _mark_if_of_file(self._db, share.name, share.path)
         return share_id
 
     def revoke(self, _context: CommandContext, command: ShareRevoke) -> Result:

@@ -20,6 +20,7 @@ from raftfs.server.state.context import CommandContext
 from raftfs.server.state.queries.events import describe_change, with_stored_ids
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.tables.directory_times import with_names_changed
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.tables.revision_spans import add_revision_span
 from raftfs.server.state.tables.version_changes import record_changes_without_events
 from raftfs.server.state.versioning.importing import leaves_tree_unchanged
@@ -68,6 +69,8 @@ class CommandExecutor:
             record_changes_without_events(self._parts.db, self._meta, command)
         if result.stat is not None and result.stat.is_directory and self._meta.format >= Since.DIRECTORY_TIMES:
             result = replace(result, stat=with_names_changed(self._parts.db, result.stat))
+        if result.stat is not None and result.stat.is_public and result.stat.revision <= before and not is_buffered:
+            result = replace(result, stat=PublicFlags(self._parts.db).apply(result.stat))
         if self._meta.revision == before or isinstance(command, _WITHOUT_OWN_CHANGE):
             return result
         if leaves_tree_unchanged(command):

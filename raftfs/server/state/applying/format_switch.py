@@ -6,6 +6,7 @@ from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN
 from raftfs.errors import DataTooNew, DataTooOld
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.shares import mark_shares_of_files
 from raftfs.server.state.applying.parts import StateParts
 from raftfs.server.state.commands import Code, Result
 from raftfs.server.state.context import CommandContext
@@ -14,6 +15,7 @@ from raftfs.server.state.queries.deleted_entries import backfill_removal_table
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.schema import migrate_schema
 from raftfs.server.state.tables.name_ends import start_name_ends
+from raftfs.server.state.tables.public_flags import start_ending_flags
 
 
 def switch_format(parts: StateParts, _context: CommandContext, command: c.SwitchFormat) -> Result:
@@ -50,4 +52,7 @@ def switch_format(parts: StateParts, _context: CommandContext, command: c.Switch
         parts.standby.record_rows_without_ids()
     if present < Since.NAME_ENDS <= version:
         start_name_ends(db, meta.revision)
+    if present < Since.ENDING_PUBLIC_ACCESS <= version:
+        start_ending_flags(db, meta.revision)
+        mark_shares_of_files(db)
     return Result(Code.OK, meta.revision)

@@ -83,7 +83,8 @@ class CommitFile(BaseCommand, frozen=True, tag="CommitFile"):
     ``if_absent``: the file must not exist. ``parents``: create missing directories. ``sources``: the files from which
     the content was composed. ``lock``: the version's object lock; None applies only the directory's default retention.
     ``public``: as in SetPublic. ``in_place``: the file was modified, not replaced, so it keeps its ``Stat.file_id``.
-    ``private``: yield PRECONDITION_FAILED if a share that S3 shows as an ACL would expose the new version.
+    ``private``: yield PRECONDITION_FAILED if a public share of ``path`` would expose the new version. Before format 10,
+    a share with listing of a directory above it counted too.
     ``as_key``: create missing directories, whatever ``parents`` says, but never the bucket (BUCKET_NOT_FOUND).
     ``condition``: for the current file; NOT_FOUND if there is none.
     """
@@ -270,7 +271,7 @@ class SetMetadata(BaseCommand, frozen=True, tag="SetMetadata"):
 class SetPublic(BaseCommand, frozen=True, tag="SetPublic"):
     """Let anyone read a version at this path without a token (S3's ``public-read``), or stop that. For a directory,
     this does not include its entries. ``version_id``: "" for the current version, which gets a new revision as in
-    SetMetadata. A noncurrent one can only be made private."""
+    SetMetadata. A noncurrent one can only be made private. See ``tables.public_flags`` for when the flag ends."""
 
     path: str
     public: bool

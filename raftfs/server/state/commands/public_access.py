@@ -49,9 +49,8 @@ class BucketPolicy(_ReplicationRecord, frozen=True):
 
 @declare(Weight.LIGHT, Space.NONE, Changes.CONFIGURATION, Standby.ACCEPTS, since=5)
 class SetBucketPolicy(BaseCommand, frozen=True, tag="SetPolicy"):
-    """Replace the policy of the directory at ``path`` (None: delete it), and revoke the public shares that count as
-    part of the policy (see ``shares.find_bucket_policy_shares``). The policy is stored as a public share called
-    ``name``."""
+    """Replace the policy of the directory at ``path``, which is stored as a public share called ``name``. None deletes
+    it, and also revokes the shares of ``shares.find_bucket_policy_shares``. Before format 10, a new policy did too."""
 
     name: str
     path: str
@@ -60,7 +59,8 @@ class SetBucketPolicy(BaseCommand, frozen=True, tag="SetPolicy"):
 
 
 class Share(RedactedFields, _ReplicationRecord, frozen=True):
-    """A stored share. The fields are as in ShareCreate and SetBucketPolicy. Ids are never reused."""
+    """A stored share. The fields are as in ShareCreate and SetBucketPolicy. Ids are never reused. ``is_of_file``: the
+    path was a file when it was shared."""
 
     id: int
     name: str
@@ -74,3 +74,4 @@ class Share(RedactedFields, _ReplicationRecord, frozen=True):
     lists: bool = True
     policy: BucketPolicy | None = None
     lineage: list[Ancestor] = []
+    is_of_file: bool = False

@@ -9,6 +9,8 @@ revisions, so that no reader sees a partial copy.
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from raftfs.common import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Copy, Rename, Result
@@ -19,6 +21,7 @@ from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_exist
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.namespace import VersionRow
+from raftfs.server.state.tables.public_flags import PublicFlags
 
 
 class RenameAndCopyHandler:
@@ -38,6 +41,8 @@ class RenameAndCopyHandler:
         if target.present is not None:
             self._tree.unlink_entry(context, target, revision)
         self._tree.unlink_entry(context, source, revision, moved=True)
+        if moved.is_directory:
+            self._tree.end_shares_if_bucket(command.source)
         wanted = moved
         if self._tree.keeps_bucket_configuration(command.target, moved):
             wanted = moved_over_bucket(moved, target.present, self._meta.format)
@@ -119,14 +124,17 @@ class RenameAndCopyHandler:
         at: int | None,
         amount: Usage,
     ) -> VersionRow:
-        next_file = self._meta.revision + 1
+        before = self._meta.revision
+        next_file = before + 1
         # The deletion of the replaced files needs its own revision, which identifies their delete markers.
         deletions = int(target.present is not None and self._meta.format >= Since.VERSION_IDS)
         revision = self._meta.revision = self._meta.revision + max(1, amount.files + deletions)
         if target.present is not None:
             self._tree.unlink_entry(context, target, revision)
+        else:
+            self._tree.end_shares_if_bucket(path)
         chain = self._tree.create_parents(context, target, revision)
-        top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
+        top = self._tree.add_directory(chain[-1], target.name, revision, self._copy_directory_record(original))
         self._tree.record_name_change(context, chain[-1])
         self._tree.version_ids.reset_cache()  # the new directory may be a bucket
         waiting = [(original.inode, top.inode, path)]
@@ -135,14 +143,20 @@ class RenameAndCopyHandler:
             from_inode, to_inode, directory = waiting.pop()
             for name, version in self._list_entries_to_copy(from_inode, at):
                 if version.is_directory:
-                    created = self._tree.add_directory(to_inode, name, revision, version.metadata)
+                    created = self._tree.add_directory(to_inode, name, revision, self._copy_directory_record(version))
                     waiting.append((version.inode, created.inode, paths.join(directory, name)))
                     subdirectories.append((created, to_inode))
                 else:
                     child = paths.join(directory, name)
-                    public = at is not None and is_public_at(child, version)
+                    public = at is not None and self.is_restored_as_public(child, version, before)
                     copied = self._clone_version(
-                        context, child, version, self._meta.allocate_inode(), next_file, public=public
+                        context,
+                        child,
+                        version,
+                        self._meta.allocate_inode(),
+                        next_file,
+                        public=public,
+                        named_at=revision,
                     )
                     self._add_child_file(to_inode, name, copied, revision)
                     next_file += 1
@@ -152,6 +166,23 @@ class RenameAndCopyHandler:
         quotas.add_usage_to_directories(chain, amount)
         return top
 
+    def _copy_directory_record(self, original: VersionRow) -> bytes | None:
+        if original.metadata is None or self._meta.format < Since.ENDING_PUBLIC_ACCESS:
+            return original.metadata
+        return namespace.encode_record(replace(namespace.decode_record(original.metadata), public_at=b""))
+
+    def is_restored_as_public(self, path: str, version: VersionRow, before: int | None = None) -> bool:
+        """Return True if an old version is public when it is copied back to ``path``: only if it replaces a public file
+        with the same data, so that nothing new is exposed. ``before``: the revision before the restore (None: now)."""
+        if not namespace.to_stat(path, version).is_public:
+            return False
+        if self._meta.format < Since.ENDING_PUBLIC_ACCESS:
+            return True
+        replaced = namespace.find(self._db, path, before)
+        if replaced is None or (replaced.content, replaced.size) != (version.content, version.size):
+            return False
+        return PublicFlags(self._db, before).is_set(path, replaced)
+
     def _add_child_file(self, parent: int, name: str, copied: VersionRow, name_revision: int) -> None:
         """Add a copied file to a new directory. Its name starts at ``name_revision``, after its version."""
         self._tree.contents.add_reference(copied.content)
@@ -160,12 +191,24 @@ class RenameAndCopyHandler:
         self._tree.quotas.add_usage_to_directories((parent,), Usage(1, copied.size))
 
     def _clone_version(
-        self, context: CommandContext, path: str, original: VersionRow, inode: int, revision: int, *, public: bool
+        self,
+        context: CommandContext,
+        path: str,
+        original: VersionRow,
+        inode: int,
+        revision: int,
+        *,
+        public: bool,
+        named_at: int = 0,
     ) -> VersionRow:
-        """Return a new version with the content and metadata of ``original``, timestamped now."""
+        """Return a new version with the content and metadata of ``original``, timestamped now. ``named_at``: the
+        revision of its name, if that is later."""
         now = self._meta.clock_ms
         metadata = namespace.decode_record(original.metadata).metadata
-        encoded = namespace.encode_record(self._tree.new_record(context, path, revision, metadata, public=public))
+        record = self._tree.new_record(context, path, revision, metadata, public=public)
+        if public and self._meta.format >= Since.ENDING_PUBLIC_ACCESS:
+            record = replace(record, public_since=named_at)
+        encoded = namespace.encode_record(record)
         return original._replace(inode=inode, rev_from=revision, created_ms=now, modified_ms=now, metadata=encoded)
 
     def _measure_subtree_or_reject(self, context: CommandContext, directory: int, at: int | None) -> Usage:
@@ -190,11 +233,6 @@ class RenameAndCopyHandler:
         if at is None:
             return namespace.children(self._db, directory, "", limit)
         return namespace.list_children_at(self._db, directory, "", limit, at)
-
-
-def is_public_at(path: str, version: VersionRow) -> bool:
-    """Return True if a version was public at this path, so that restoring it there makes it public again."""
-    return namespace.to_stat(path, version).is_public
 
 
 def require_target_replaceable(

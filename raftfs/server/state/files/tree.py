@@ -19,6 +19,7 @@ from raftfs.common.buckets import NULL_ID, bucket_of, is_bucket_path
 from raftfs.common.disk.file_attributes import CTIME, MTIME
 from raftfs.common.revisions import FileRevision
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.access.shares import end_shares_of_bucket
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import (
     Append,
@@ -46,6 +47,7 @@ from raftfs.server.state.tables.contents import ContentRefCounts
 from raftfs.server.state.tables.directory_times import DirectoryTimes, names_changed_ms
 from raftfs.server.state.tables.name_ends import Unlinked, name_end_row, record_name_end
 from raftfs.server.state.tables.namespace import VersionRecord, VersionRow
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.history_policies import HistoryPolicies
 
 _DIRECTORIES_CACHED_MAX = 4096
@@ -111,6 +113,7 @@ class FileTree:
         parent = self.create_parents(context, resolved, revision)[-1]
         created = self.add_directory(parent, resolved.name, revision)
         self.record_name_change(context, parent)
+        self.end_shares_if_bucket(command.path)
         return Result(Code.CREATED, revision, namespace.to_stat(command.path, created))
 
     def commit_file(self, context: CommandContext, command: CommitFile) -> Result:
@@ -321,6 +324,8 @@ class FileTree:
             self._require_unchanged_names(command.path, resolved, command.unchanged_since)
         revision = self.meta.allocate_revision()
         self.unlink_entry(context, resolved, revision)
+        if present.is_directory:
+            self.end_shares_if_bucket(command.path)
         if self.meta.format >= Since.REMOVALS:
             record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
@@ -380,8 +385,14 @@ class FileTree:
             metadata = without_stale_ctime(metadata, self.meta.format)
         if has_stale_mtime and MTIME not in command.metadata:
             metadata.pop(MTIME, None)
+        if record.public_at and not self.keeps_public_flag(command.path, present):
+            record = replace(record, public_at=b"")
         changed = present._replace(content_type=content_type)
         return self.replace_record(command.path, changed, replace(record, metadata=metadata))
+
+    def keeps_public_flag(self, path: str, present: VersionRow) -> bool:
+        """Return True if a new version with the same data takes over the stored flag. It would revive an ended one."""
+        return self.meta.format < Since.ENDING_PUBLIC_ACCESS or PublicFlags(self.db).is_set(path, present)
 
     def has_stale_mtime(self, context: CommandContext, entry: VersionRow) -> bool:
         """Return True if a directory's names have changed since its mtime attribute, if any, was set."""
@@ -489,10 +500,18 @@ class FileTree:
     def create_parents(self, context: CommandContext, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
         """Create the missing ancestors of a path, and return the inodes from the root to its parent."""
         chain = resolved.chain
+        if resolved.missing and chain == (ROOT_INODE,):
+            self.end_shares_if_bucket(paths.join(paths.ROOT, resolved.missing[0]))
         for name in resolved.missing:
             self.record_name_change(context, chain[-1])
             chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
         return chain
+
+    def end_shares_if_bucket(self, path: str) -> None:
+        """Call this when a directory leaves a path, or arrives at one that was free. The latter ends the shares that an
+        earlier format or an import has left without a bucket. A bucket that is replaced keeps its shares."""
+        if is_bucket_path(path) and self.meta.format >= Since.ENDING_PUBLIC_ACCESS:
+            end_shares_of_bucket(self.db, path)
 
     def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> VersionRow:
         now = self.meta.clock_ms
@@ -548,6 +567,8 @@ class FileTree:
         self.quotas.add_usage_to_directories(chain, self.quotas.usage_of(new))
         namespace.add_dirent(self.db, chain[-1], resolved.name, new.inode, revision)
         self.record_name_change(context, chain[-1])
+        if new.is_directory and resolved.present is None:
+            self.end_shares_if_bucket(resolved.path)
 
     def keeps_bucket_configuration(self, path: str, entry: VersionRow) -> bool:
         """Return True if putting ``entry`` at ``path`` must leave the configuration of the bucket there alone."""
@@ -559,6 +580,9 @@ class FileTree:
         """Like ``link_entry``, but a directory gets the record of ``wanted`` if that differs. Return its version."""
         if wanted != entry:
             entry = wanted._replace(rev_from=revision)
+            if self.meta.format >= Since.ENDING_PUBLIC_ACCESS:  # the new name does not end a version of its own age
+                private = replace(namespace.decode_record(entry.metadata), public_at=b"")
+                entry = entry._replace(metadata=namespace.encode_record(private))
             namespace.replace_version(self.db, entry, self.meta.clock_ms)
         self.link_entry(context, resolved, entry, revision)
         return entry

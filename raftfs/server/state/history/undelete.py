@@ -17,7 +17,7 @@ from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
 from raftfs.server.state.context import CommandContext
 from raftfs.server.state.files.bucket_replacement import find_deleted_bucket, with_configuration_of
-from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, is_public_at, require_target_replaceable
+from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, require_target_replaceable
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
@@ -61,9 +61,8 @@ class Undeleter:
                     raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {detail}") from None
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, retained, target, resolved.present, replace=command.replace)
-        restored = self._copier.copy_entry_within_quota(
-            context, target, retained, resolved, public=is_public_at(target, retained)
-        )
+        public = self._copier.is_restored_as_public(target, retained)
+        restored = self._copier.copy_entry_within_quota(context, target, retained, resolved, public=public)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
     def _find_imported_version(self, command: Undelete) -> VersionRow | None:
@@ -103,9 +102,8 @@ class Undeleter:
         wanted = self._with_last_configuration(found, target, resolved) if is_in_place else found
         if removed is None:
             self._check_subtree(context, target, found, revision)
-            restored = self._copier.copy_entry_within_quota(
-                context, target, wanted, resolved, revision, public=is_public_at(target, found)
-            )
+            public = self._copier.is_restored_as_public(target, found)
+            restored = self._copier.copy_entry_within_quota(context, target, wanted, resolved, revision, public=public)
         else:
             self._tree.check_quota(context, target, resolved, self._tree.quotas.usage_of(found))
             self._check_subtree(context, target, found, None)

@@ -28,6 +28,7 @@ from raftfs.server.state.tables.directory_times import with_names_changed_until
 from raftfs.server.state.tables.namespace import VersionRow
 from raftfs.server.state.tables.patches import find_patched, read_content
 from raftfs.server.state.tables.pieces import ContentPiece
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.version_ids import load_versioning, supports_version_ids
 
 _PATCHED_CHUNKS_MAX = 256  # per patched file and page, because the bytes of the patches are read too
@@ -140,8 +141,9 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         """Add what a copy cannot derive: the version IDs that S3 shows, and the directories' last changes of names."""
         has_directory_times = supports_version_ids(db)
         by_bucket = dict[str | None, Versioning | None]()
+        flags = PublicFlags(db, self.at)
         for entry in entries:
-            stat = entry.stat
+            stat = flags.apply(entry.stat)
             if not stat.is_directory:
                 bucket = bucket_of(stat.path)
                 if bucket not in by_bucket:

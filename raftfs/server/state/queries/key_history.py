@@ -31,6 +31,7 @@ from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_marks import has_key_attributes
 from raftfs.server.state.tables.name_ends import Unlinked, find_unlinked_kinds, next_unlinked_name, supports_name_ends
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.retained_versions import next_retained_path
 
 _FILE_STUB = VersionRow(0, 0, 0, 0, 0, 0, None, None)
@@ -218,4 +219,5 @@ def _find_listed_directory(db: sqlite3.Connection, path: str, current: int) -> P
         return None
     if not has_key_attributes(found) and not namespace.is_directory_empty(db, found.inode):
         return None
-    return PastVersion(namespace.to_stat(path, found), found.rev_from, None, None, False, current)
+    stat = PublicFlags(db).apply(namespace.to_stat(path, found))
+    return PastVersion(stat, found.rev_from, None, None, False, current)

@@ -24,6 +24,7 @@ from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.name_ends import PathEnds, Unlinked, find_unlinked_kinds, supports_name_ends
 from raftfs.server.state.tables.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.tables.revision_spans import last_revision_before_command, last_revision_of_command
 from raftfs.server.state.version_tables.forgotten import (
     HiddenHistoryEntry,
@@ -118,8 +119,10 @@ class VersionSpan(NamedTuple):
     def is_file(self) -> bool:
         return not self.version.is_directory
 
-    def to_past_version(self, path: str) -> PastVersion:
+    def to_past_version(self, db: sqlite3.Connection, path: str) -> PastVersion:
         stat = namespace.to_stat(path, self.version)
+        if stat.is_public:
+            stat = PublicFlags(db, None if self.until is None else self.at).apply(stat)
         return PastVersion(stat, self.since, self.until, self.ended_ms, self.removed, self.at, self.is_kept)
 
 
@@ -258,7 +261,7 @@ class PathHistory:
                     continue
                 if len(entries) == limit:
                     return HistoryPage(entries, removals, entries[-1].since)
-                entries.append(found.to_past_version(path))
+                entries.append(found.to_past_version(self._db, path))
                 removals += following
                 following = []
             elif found and scanned >= limits.PAGE_SCAN_ENTRIES_MAX:

@@ -28,6 +28,7 @@ from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.authorship import load_authors
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.version_tables.version_ids import UNKNOWN_VERSIONING, load_versioning
 
@@ -313,7 +314,10 @@ class VersionExport:
         else:
             file = ExportedEntry(namespace.to_stat(path, entry.version))
             self._budget.add_entry(path, len(entry.version.metadata or b""))
-        file = msgspec.structs.replace(file, stat=with_version_id(file.stat, versioning))
+        stat = with_version_id(file.stat, versioning)
+        if entry.until is None:
+            stat = PublicFlags(self._db, self._at).apply(stat)
+        file = msgspec.structs.replace(file, stat=stat)
         lock = self._lock_of(path, entry)
         self._versions.append(
             ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock, is_kept=entry.is_kept)

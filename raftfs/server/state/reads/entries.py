@@ -20,6 +20,7 @@ from raftfs.server.state.storage.packs import (
 from raftfs.server.state.tables import namespace
 from raftfs.server.state.tables.directory_times import names_revision, with_names_changed
 from raftfs.server.state.tables.namespace import VersionRow
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.kept_versions import (
     find_imported_version_at,
 )
@@ -32,7 +33,7 @@ def stat_path(db: ReadConnection, path: str, revision: StoreRevision | None = No
     found = _find(db, path, revision)
     if found is None:
         return None
-    stat = namespace.to_stat(path, found)
+    stat = _to_stat(db, path, found, revision)
     if found.is_directory and has_directory_times(db, revision):
         return with_names_changed(db, stat)
     return stat
@@ -52,7 +53,14 @@ def open_version(db: ReadConnection, path: str, revision: StoreRevision | None =
     except CorruptContent:
         first = None
     data = None if first is None or len(first) < found.size else first[: found.size]
-    return FileVersion(namespace.to_stat(path, found), found.content, data)
+    return FileVersion(_to_stat(db, path, found, revision), found.content, data)
+
+
+def _to_stat(db: ReadConnection, path: str, found: VersionRow, revision: StoreRevision | None) -> Stat:
+    stat = namespace.to_stat(path, found)
+    if not stat.is_public:
+        return stat
+    return PublicFlags(db, db.visible_revision() if revision is None else revision).apply(stat)
 
 
 def read_names_revision(db: ReadConnection, inode: int) -> int | None:

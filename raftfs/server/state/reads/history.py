@@ -59,7 +59,7 @@ def find_version_by_id(db: ReadConnection, path: str, version_id: str) -> PastVe
         return None
     if isinstance(found.entry, Removal):
         return with_delete_marker_id(found.entry, versioning)
-    version = found.entry.to_past_version(path)
+    version = found.entry.to_past_version(db, path)
     return replace(version, stat=with_version_id(version.stat, versioning))
 
 

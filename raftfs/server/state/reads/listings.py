@@ -28,6 +28,7 @@ from raftfs.server.state.reads.entries import (
 )
 from raftfs.server.state.reads.paging import check_page_limit, require_cursor_revision
 from raftfs.server.state.tables.directory_times import with_names_changed
+from raftfs.server.state.tables.public_flags import PublicFlags
 
 
 def list_entries(
@@ -60,7 +61,7 @@ def list_entries(
     at = db.resolve_revision(revision)
     walk = PathOrderWalk(_tree_view(db, at, tops, placeholders=placeholders), query)
     directory = require_directory(db, path, at, placeholders=placeholders)
-    page = read_listing_page(walk, query, directory.inode, last, limit, shown)
+    page = without_ended_flags(db, read_listing_page(walk, query, directory.inode, last, limit, shown))
     if not (any(stat.is_directory for stat in page.entries) and has_directory_times(db, requested)):
         return page
     return replace(page, entries=[with_names_changed(db, stat) for stat in page.entries])
@@ -86,6 +87,13 @@ def list_key_page(
     tree = _tree_view(db, at, tops)
     directory = tree.version(require_directory(db, path, at).inode)
     return read_s3_key_page(KeyWalk(tree, recursive=recursive), path, directory, prefix, after, limit, shown)
+
+
+def without_ended_flags(db: ReadConnection, page: Page) -> Page:
+    if not any(stat.is_public for stat in page.entries):
+        return page
+    flags = PublicFlags(db, page.revision)
+    return replace(page, entries=[flags.apply(stat) for stat in page.entries])
 
 
 def _tree_view(

@@ -57,7 +57,8 @@ class VersionRecord(msgspec.Struct, frozen=True, array_like=True):
     """The contents of a version's ``metadata`` column, which holds more so that all formats have the same columns.
 
     ``contents_rev``, ``version_id`` and ``identity_rev`` are as in Stat. ``public_at``: the digest of the path at which
-    the version is public, if any. A file is thus private after it or one of its ancestors was moved.
+    the version is public, if any. A file is thus private at any other path; see also ``public_flags``.
+    ``public_since``: the revision from which the flag counts, if that is later than the version's own.
     """
 
     contents_rev: int
@@ -65,6 +66,7 @@ class VersionRecord(msgspec.Struct, frozen=True, array_like=True):
     version_id: str = ""
     identity_rev: int = 0
     public_at: bytes = b""
+    public_since: int = 0
 
 
 _metadata_encoder = msgspec.msgpack.Encoder(order="deterministic")
@@ -99,8 +101,11 @@ _to_version_row: Callable[[Sequence[object]], VersionRow] = partial(tuple.__new_
 
 def encode_record(record: VersionRecord) -> bytes | None:
     """Encode the ``metadata`` column in the oldest form that can hold the record."""
-    if record.version_id or record.identity_rev or record.public_at:
+    if record.public_at and record.public_since:
         return _metadata_encoder.encode(record)
+    if record.version_id or record.identity_rev or record.public_at:
+        fields = (record.contents_rev, record.metadata, record.version_id, record.identity_rev, record.public_at)
+        return _metadata_encoder.encode(fields)
     if record.contents_rev:
         return _metadata_encoder.encode((record.contents_rev, record.metadata))
     return _metadata_encoder.encode(record.metadata) if record.metadata else None

@@ -32,9 +32,11 @@ from raftfs.server.state.undo.changes import Selection, author_id, load_event
 from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
 from raftfs.server.state.version_tables.forgotten import find_forgotten_entry
 from raftfs.server.state.version_tables.history_policies import list_history_policies_in
+from raftfs.server.state.version_tables.locked_versions import origin_of
 from raftfs.server.state.version_tables.pruned_histories import add_pruning_notice
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
+_STAYS_PRIVATE: Final = "its ACL public-read is not restored, because an undo publishes nothing"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
 
 
@@ -107,7 +109,8 @@ class UndoDecider:
             return None
         current = self.state(path, self._current)
         if current.is_equivalent(before):
-            return None
+            is_revoked = before.is_public and not current.is_public and _is_same_file(before, current)
+            return UndoStep(path, "skipped", _STAYS_PRIVATE) if is_revoked else None
         if self._is_selected(after.since) and self._is_delayed(after.since):
             return UndoStep(path, "skipped", _DELAYED)
         if not self._is_own_change(before, after):  # a replicator's transaction with several authors
@@ -223,6 +226,13 @@ class UndoDecider:
         return UndoStep(path, "conflict", f"{who} changed it afterwards, at revision {revision}")
 
 
+def _is_same_file(old: PathState, new: PathState) -> bool:
+    """Return True if only attributes have changed between two states of a path, unlike after a restore."""
+    if old.version is None or new.version is None or old.named != new.named:
+        return False
+    return old.is_directory or origin_of(old.version) == origin_of(new.version)
+
+
 def _step_between(path: str, current: PathState, wanted: PathState, wanted_at: int) -> UndoStep | None:
     """Return the step that gives a path the state that it had at revision ``wanted_at``, if it is still ``current``."""
     revision = None if current.version is None else current.version.rev_from
@@ -232,19 +242,21 @@ def _step_between(path: str, current: PathState, wanted: PathState, wanted_at: i
         operations.append(Remove(path))
     if wanted.version is None:
         return UndoStep(path, "removed", "", conditions, operations)
-    if not (wanted.is_directory or wanted.has_same_data(current)):
+    is_kept = wanted.has_same_data(current)
+    is_public = is_kept and current.is_public
+    detail = _STAYS_PRIVATE if wanted.is_public and not is_public else ""
+    if not (wanted.is_directory or is_kept):
         operations.append(Undelete(path, wanted_at, replace=True, parents=True))
-        return UndoStep(path, "restored", "", conditions, operations)
+        return UndoStep(path, "restored", detail, conditions, operations)
     if wanted.is_directory and not current.is_directory:
         operations.append(MakeDirectory(path, parents=True, exist_ok=True))
         # Only a new directory accepts these keys. Without the rest of the metadata, they stay within the limits.
         if wanted.configuration:
             operations.append(SetMetadata(path, {**wanted.configuration}))
-    is_kept = wanted.has_same_data(current)
     if is_kept and (added := current.metadata.keys() - wanted.metadata.keys()):
         # A separate operation, because old and new keys together may exceed the limits.
         operations.append(SetMetadata(path, dict.fromkeys(added)))
     operations.append(SetMetadata(path, {**wanted.metadata}, wanted.version.content_type))
-    if wanted.is_public != (is_kept and current.is_public):
-        operations.append(SetPublic(path, wanted.is_public))
-    return UndoStep(path, "restored", "", conditions, operations)
+    if is_public and not wanted.is_public:
+        operations.append(SetPublic(path, False))
+    return UndoStep(path, "restored", detail, conditions, operations)

@@ -9,7 +9,8 @@ from typing import Final, NamedTuple
 from raftfs import limits
 from raftfs.common import buckets, paths
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
-from raftfs.server.state.tables.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_record, to_stat
+from raftfs.server.state.tables.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_record
+from raftfs.server.state.tables.public_flags import PublicFlags
 from raftfs.server.state.version_tables.retained_versions import find_retained_version_at
 
 _NAME: Final = "parent = :parent AND name = :name"
@@ -27,6 +28,7 @@ class PathState(NamedTuple):
     until: int
     named: int = 0
     parent_named: int = 0
+    is_public: bool = False
 
     @property
     def is_absent(self) -> bool:
@@ -43,10 +45,6 @@ class PathState(NamedTuple):
     @property
     def is_bucket(self) -> bool:
         return self.is_directory and buckets.is_bucket_path(self.path)
-
-    @property
-    def is_public(self) -> bool:
-        return self.version is not None and to_stat(self.path, self.version).is_public
 
     @property
     def metadata(self) -> dict[str, str]:
@@ -67,14 +65,23 @@ class PathState(NamedTuple):
         return one is not None and two is not None and (one.content, one.size) == (two.content, two.size)
 
     def is_equivalent(self, other: PathState) -> bool:
+        """Return True if this state is what an undo makes of ``other``. An undo never publishes."""
         if self.version is None or other.version is None:
             return self.is_absent and other.is_absent
+        if self.is_public and not other.is_public:
+            return False
         has_same_type = self.version.content_type == other.version.content_type
-        has_same_attributes = has_same_type and self.metadata == other.metadata and self.is_public == other.is_public
-        return self.has_same_data(other) and has_same_attributes
+        return self.has_same_data(other) and has_same_type and self.metadata == other.metadata
 
 
 def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
+    state = _find_state(db, path, at)
+    if state.version is not None and PublicFlags(db, at).is_set(path, state.version):
+        return state._replace(is_public=True)
+    return state
+
+
+def _find_state(db: sqlite3.Connection, path: str, at: int) -> PathState:
     inode, named, parent_named, until = ROOT_INODE, 0, 0, INTEGER_MAX
     for name in paths.components(path):
         key = {"parent": inode, "name": name, "at": at}

@@ -218,7 +218,9 @@ class VersionImporter:
             self._set_names_changed(created, command.names_changed_ms)
             return Result(Code.CREATED, self._meta.revision, namespace.to_stat(path, created))
         wanted = wanted._replace(inode=present.inode, rev_from=present.rev_from)
-        if wanted != present or names_changed_ms(self._db, present.inode, present.rev_from) != command.names_changed_ms:
+        has_ended_flag = command.public and not self._tree.keeps_public_flag(path, present)
+        has_other_time = names_changed_ms(self._db, present.inode, present.rev_from) != command.names_changed_ms
+        if wanted != present or has_ended_flag or has_other_time:
             wanted = wanted._replace(rev_from=self._meta.allocate_revision())
             namespace.replace_version(self._db, wanted, self._meta.clock_ms)
             self._set_names_changed(wanted, command.names_changed_ms)

@@ -120,7 +120,7 @@ class VersionCommandHandler:
             require_revision_matches(path, present, command.if_match)
         record = namespace.decode_record(present.metadata)
         public_at = namespace.path_digest(path) if command.public else b""
-        if public_at == record.public_at:
+        if public_at == record.public_at and (not public_at or self._tree.keeps_public_flag(path, present)):
             return Result(Code.OK, self._meta.revision, namespace.to_stat(path, present))
         if self._tree.has_stale_mtime(context, present):
             record = replace(record, metadata={key: value for key, value in record.metadata.items() if key != MTIME})

@@ -183,7 +183,7 @@ def test_a_share_without_listing_is_never_replaced_by_one_that_lists(driver: Dri
     assert (driver.reader.run_query(read_shares, driver.now_ms), share.lists) == ([share], False)
 
 
-def test_a_policy_replaces_the_shares_of_its_bucket_entirely_or_not_at_all(driver: Driver) -> None:
+def test_a_new_policy_leaves_the_shares_of_its_bucket_but_its_deletion_ends_them(driver: Driver) -> None:
     def names() -> set[str]:
         return {share.name for share in driver.reader.run_query(read_shares, driver.now_ms)}
 
@@ -202,6 +202,6 @@ def test_a_policy_replaces_the_shares_of_its_bucket_entirely_or_not_at_all(drive
     assert [driver.do(SetBucketPolicy("p", "/a", policy)).code for _ in range(2)] == [Code.CREATED, Code.OK]
     assert driver.do(ShareCreate("p", "/a")).code is Code.ALREADY_EXISTS
     _create(driver, ShareCreate("acl", "/a", expires_ms=60_000))
-    assert names() == before - {"below"} | {"p"}
+    assert names() == before | {"p"}
     driver.do(SetBucketPolicy("p", "/a"))
     assert names() == {command.name for command in kept}

@@ -115,7 +115,8 @@ def test_only_the_published_version_is_public_and_only_at_its_path(driver):
     assert must(driver, SetMetadata("/d/a", {"k": "v"})).stat.is_public
     assert not must(driver, Copy("/d/a", "/d/copy")).stat.is_public
     assert not must(driver, Append("/d/a", 1, b"2")).stat.is_public
-    assert must(driver, Undelete("/d/a", published.revision, replace=True)).stat.is_public
+    assert not must(driver, Undelete("/d/a", published.revision, replace=True)).stat.is_public
+    assert must(driver, SetPublic("/d/a", True)).stat.is_public
     must(driver, Rename("/d", "/private"))
     assert not driver.stat("/private/a").is_public
     assert must(driver, SetPublic("/private/a", True)).stat.is_public
