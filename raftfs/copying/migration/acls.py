@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+import json
+from fnmatch import fnmatchcase
+from typing import Any, Final, NamedTuple
 
 from raftfs.interfaces.s3.protocol import xml
 from raftfs.interfaces.s3.protocol.documents import SCHEMAS
 
 OTHER_GRANTS: Final = "raftfs supports only the ACLs private and public-read, so its other grants are left out"
+BUCKET_ACL: Final = (
+    "its ACL public-read is left out: S3 then allows only listing, but raftfs would publish every object. "
+    "--skip accepts the difference"
+)
+MAY_BE_DENIED: Final = "its ACL public-read is left out: the bucket's policy may deny reading it"
 _DOCUMENT: Final = "AccessControlPolicy"
 _ALL_USERS_URI: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 
@@ -39,3 +46,21 @@ def parse_acl(body: bytes) -> Acl:
             if not is_everyone or permission != "READ":
                 has_other_grants = True
     return Acl(bool(owner_id), is_public, has_other_grants)
+
+
+def may_deny_reads(policy: bytes) -> bool:
+    """Return True unless it is certain that a bucket policy overrides no object's ACL, which a ``Deny`` can."""
+    try:
+        for statement in _as_list(json.loads(policy)["Statement"]):
+            if statement["Effect"] == "Allow":
+                continue
+            patterns = _as_list(statement.get("Action", "*"))  # with NotAction, it can be any
+            if any(fnmatchcase("s3:getobject", str(pattern).lower()) for pattern in patterns):
+                return True
+    except (ValueError, KeyError, TypeError):
+        return True
+    return False
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]

@@ -109,6 +109,7 @@ class KeyCopier:
             except VERSION_ERRORS as error:
                 self._run.add_difference("version", version_name(copy.record), error.detail)
                 continue
+            record = self._reader.with_skipped_acl(record, is_copy_public=copy.record.public)
             if self._bucket.has_locks and is_lock_stronger(copy.record, record):
                 reason = "its lock is stronger in raftfs, and an import never weakens one; see `raftfs retention`"
                 self._run.add_difference("version", version_name(record), reason)

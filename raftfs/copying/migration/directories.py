@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from raftfs import errors
 from raftfs.client import Transaction
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
@@ -50,6 +52,7 @@ async def plan_directory_key(run: ImportRun, reader: ObjectReader, pair: KeyPair
         entry = await run.target.stat(path, author=True)
     except (errors.NotFound, errors.NotADirectory):
         return record
+    record = replace(record, public=reader.with_skipped_acl(described, is_copy_public=entry.public).public)
     if (entry.metadata, entry.public, entry.modified_ms) == (metadata, record.public, record.modified_ms):
         return None
     author = None if entry.author is None else TreeAuthor(entry.author.type, entry.author.name)

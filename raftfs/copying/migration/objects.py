@@ -218,7 +218,16 @@ class ObjectReader:
         acl = acls.parse_acl((await self._request("GET", version.key, version.id, {"acl": ""})).body)
         if acl.has_other_grants:
             self._run.add_difference("ACL", f"{self._bucket.name}/{version.key}", acls.OTHER_GRANTS)
+        if acl.is_public and self._bucket.may_deny_reads:
+            self._run.add_difference("ACL", f"{self._bucket.name}/{version.key}", acls.MAY_BE_DENIED)
+            return False
         return acl.is_public
+
+    def with_skipped_acl(self, record: VersionRecord, *, is_copy_public: bool) -> VersionRecord:
+        """Return the record for a version that has a copy. Like any skipped setting, its ACL stays as it is."""
+        if self._run.skips(self._bucket.name, "acl"):
+            return replace(record, public=is_copy_public)
+        return record
 
     def _parse_lock(self, headers: Headers) -> VersionObjectLock | None:
         if not self._bucket.has_locks:

@@ -163,13 +163,9 @@ async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> N
     if bucket is None:
         return
     target = TargetBucket(run, bucket)
-    reason = await target.claim()
-    if reason is None and not await target.reconcile(target_bucket.RESTRICTIONS):
-        reason = "it is skipped, because its versions depend on a setting that raftfs has rejected"
-    if reason is not None:
+    if (reason := await target.prepare()) is not None:
         run.add_difference("bucket", name, reason)
         return
-    await target.reconcile(target_bucket.BEFORE_OBJECTS)
     if bucket.settings.get("lifecycle") and run.mode == "import":
         run.add_note(_RULES_NOTE)
     reader = ObjectReader(run, bucket)

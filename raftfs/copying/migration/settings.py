@@ -70,6 +70,10 @@ class SourceBucket:
     settings: dict[str, Any] = field(default_factory=dict)
     honors_acls: bool = False
     """Whether the ACLs of objects can make them public."""
+    may_deny_reads: bool = False
+    """Whether its policy may override those ACLs."""
+    is_policy_suspended: bool = False
+    """Whether it has ``RestrictPublicBuckets``."""
     is_encrypted: bool = False
 
     @property
@@ -113,8 +117,9 @@ class _SettingsReader:
 
     async def _read_setting(self, name: str, read: Callable[[], Awaitable[Any]]) -> bool:
         """Return False if it failed. The target then keeps the value that it has."""
-        if self._skips(name):
-            return True
+        return self._skips(name) or await self._try_read(name, read)
+
+    async def _try_read(self, name: str, read: Callable[[], Awaitable[Any]]) -> bool:
         try:
             self.bucket.settings[name] = await read()
         except SourceError as error:
@@ -260,26 +265,50 @@ class _SettingsReader:
             raise malformed_response("it is not a quota") from None
 
     async def _read_access(self) -> None:
-        """Read what grants public access, and what restricts it. If a restriction is unknown, nothing is granted."""
+        """Read what grants public access, and what restricts it. A restriction is read even if it is skipped, because
+        it still limits the grants. If one is unknown, nothing is granted."""
         settings = self.bucket.settings
-        is_known = await self._read_setting("public-access-block", self._read_access_block)
-        is_known &= await self._read_setting("ownership", self._read_ownership)
+        restrictions = {"public-access-block": self._read_access_block, "ownership": self._read_ownership}
+        is_known = True
+        for name, read in restrictions.items():
+            is_known &= await self._try_read(name, read)
+        if not self._skips("acl"):
+            settings["acl"] = None  # it has another meaning in raftfs, so one that an earlier release imported ends
         if is_known:
-            await self._read_setting("policy", self._read_policy)
+            await self._read_grants()
         else:
-            self._report("policy", "it is left out, because the restrictions of public access are unknown")
-        acl = await self._read_acl() if is_known else None
-        if acl is not None and not acl.has_owner and "public-access-block" in settings:
-            block = settings["public-access-block"] or msgspec.structs.asdict(PublicAccessBlock())
-            settings["public-access-block"] = block | {"ignore_public_acls": True}
-        if acl is None or self._skips("acl"):
+            for name in ("policy", "acl"):
+                self._report(name, "it is left out, because the restrictions of public access are unknown")
+        for name in filter(self._skips, restrictions):
+            settings.pop(name, None)
+
+    async def _read_grants(self) -> None:
+        bucket = self.bucket
+        block = PublicAccessBlock(**(bucket.settings["public-access-block"] or {}))
+        bucket.is_policy_suspended = block.restrict_public_buckets
+        await self._read_setting("policy", self._read_policy)
+        acl = await self._read_acl()
+        if acl is None:
             return
-        is_ignored = (settings.get("public-access-block") or {}).get("ignore_public_acls", False)
-        is_disabled = settings.get("ownership") == "BucketOwnerEnforced"
-        self.bucket.honors_acls = acl.has_owner and not is_ignored and not is_disabled
-        settings["acl"] = "public-read" if self.bucket.honors_acls and acl.is_public else None
-        if self.bucket.honors_acls and acl.has_other_grants:
+        if not acl.has_owner:
+            block = msgspec.structs.replace(block, ignore_public_acls=True)
+            bucket.settings["public-access-block"] = msgspec.structs.asdict(block)
+        if self._skips("acl") or block.ignore_public_acls or bucket.settings["ownership"] == "BucketOwnerEnforced":
+            return
+        bucket.honors_acls = True
+        bucket.may_deny_reads = await self._may_deny_reads()
+        if acl.is_public:
+            self._report("acl", acls.BUCKET_ACL)
+        if acl.has_other_grants:
             self._report("acl", acls.OTHER_GRANTS)
+
+    async def _may_deny_reads(self) -> bool:
+        """This needs the source's whole policy, even if that is skipped or only a part of it is imported."""
+        try:
+            document = await self._fetch("policy")
+        except SourceError:
+            return True
+        return document is not None and acls.may_deny_reads(document)
 
     async def _read_acl(self) -> acls.Acl | None:
         """Return an ACL without an owner if the source ignores ACLs, and None if that is unknown."""

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs import errors
+from raftfs.common import paths
 from raftfs.common.buckets import S3_KEYS, SETTING_KEYS, without_reserved_keys
 from raftfs.copying.migration.policy import canonical_text
 from raftfs.copying.migration.report import CHANGED_IN_TARGET, IMPORTER, ImportRun
@@ -22,6 +23,7 @@ from raftfs.copying.migration.settings import SourceBucket
 from raftfs.copying.portable.configuration import Change
 from raftfs.copying.portable.configuration_writer import apply_changes
 from raftfs.copying.portable.omissions import Omissions
+from raftfs.copying.portable.ordinary_routes import is_part_of_policy
 from raftfs.copying.portable.version_export import export_versions
 from raftfs.copying.portable.version_writer import VersionWriter
 from raftfs.copying.portable.versions import DirectoryRecord
@@ -40,11 +42,13 @@ _RECEIPT_KEY: Final = "s3:import"
 _BUCKET_FIELDS: Final = {field.replace("_", "-"): field for field, key in SETTING_KEYS.items() if key in S3_KEYS}
 """Name of a setting → field of ``BucketRecord``."""
 
-RESTRICTIONS: Final = ("versioning", "object-lock", "public-access-block", "ownership")
-"""The settings that must be in effect before any version is written or any access is granted."""
-BEFORE_OBJECTS: Final = ("cors", "tags", "lifecycle", "quota", "policy", "acl")
+_RESTRICTIONS: Final = ("versioning", "object-lock", "public-access-block", "ownership")
+"""The settings that must be in effect before any version is written."""
+_BEFORE_OBJECTS: Final = ("cors", "tags", "lifecycle", "quota")
 AFTER_OBJECTS: Final = ("notifications",)
 """Written last, so that the receivers get no event for each imported object."""
+
+_BLOCK_MISSING: Final = "it is left out, because raftfs has not imported the RestrictPublicBuckets that suspends it"
 
 
 class _Receipt(msgspec.Struct):
@@ -61,8 +65,55 @@ class TargetBucket:
         self._receipt = _Receipt(source_digest(run))
         self._may_replace = run.overwrites
         self._exists = False
+        self._matching = set[str]()  # the settings that equal the source's by now, or would without a dry run
 
-    async def claim(self) -> str | None:
+    async def prepare(self) -> str | None:
+        """Claim the bucket, and write or compare what precedes its objects. Return the reason if it is skipped."""
+        if (reason := await self._claim()) is not None:
+            return reason
+        # Outdated grants end before a block is lifted, and a suspended policy follows its block.
+        is_policy_late = self._source.is_policy_suspended
+        await self.reconcile(["acl"] if is_policy_late else ["acl", "policy"])
+        if not await self._check_public_shares():
+            return "it is skipped, because raftfs would publish its objects"
+        if not await self.reconcile(_RESTRICTIONS):
+            return "it is skipped, because its versions depend on a setting that raftfs has rejected"
+        await self.reconcile(["policy", *_BEFORE_OBJECTS] if is_policy_late else _BEFORE_OBJECTS)
+        return None
+
+    async def _check_public_shares(self) -> bool:
+        """Report the public shares that the source lacks. Return False if no object may be copied because of them.
+        A suspended one counts too, as the import may lift its block."""
+        may_continue = True
+        for share in await self._client.shares.list():
+            applies = share.path == paths.ROOT or (self._exists and paths.is_inside(share.path, self._path))
+            if share.type != "public" or not applies:
+                continue
+            name = "policy" if share.policy or is_part_of_policy(share.path, share.listing) else "acl"
+            if share.policy and await self._is_policy_managed():
+                continue
+            if name == "acl" and share.path == self._path and name in self._matching:  # a dry run has not revoked it
+                continue
+            what = "bucket policy" if share.policy else "public share"
+            finding = f"the {what} of {share.path} in raftfs can publish objects that are private at the source"
+            remedy = f"`raftfs share delete {share.name}` ends that"
+            if self._run.skips(self._source.name, name):
+                self._run.add_note(f"{self._source.name}: {finding}; {remedy}.")
+            else:
+                skip = f"--skip {self._source.name}:{name} accepts it"
+                self._run.add_difference("bucket", self._source.name, f"{finding}; {remedy}, and {skip}")
+                may_continue = False
+        return may_continue or self._run.mode == "verify"
+
+    async def _is_policy_managed(self) -> bool:
+        """Return True if the bucket's policy has come from the source, or will be replaced by the source's."""
+        digest = _digest(await self._client.buckets.show_policy(self._source.name))
+        if digest == self._receipt.settings.get("policy"):
+            return True
+        settings = self._source.settings
+        return "policy" in settings and (self._may_replace or digest == _digest(settings["policy"]))
+
+    async def _claim(self) -> str | None:
         """Create the bucket, or check that the import may write to it. Return the reason if it may not."""
         try:
             entry = await self._client.stat(self._path)
@@ -121,15 +172,20 @@ class TargetBucket:
         for name in filter(self._source.settings.__contains__, names):
             wanted = self._source.settings[name]
             present_digest = _digest(present.get(name))
+            if name == "policy" and present_digest != _digest(wanted) and self._lacks_block_for_policy:
+                self._report(name, _BLOCK_MISSING)
+                wanted = None
             if present_digest != _digest(wanted):
                 if self._run.mode == "verify":
                     self._report(name, "it differs in raftfs")
-                elif not self._may_replace and present_digest != digests.get(name, _digest(None)):
+                    continue
+                if not self._may_replace and present_digest != digests.get(name, _digest(None)):
                     self._report(name, f"{CHANGED_IN_TARGET}, and --skip accepts the difference")
                     continue
-                elif self._run.mode == "import" and not await self._write_setting(name, wanted, present):
+                if self._run.mode == "import" and not await self._write_setting(name, wanted, present):
                     is_complete = False
                     continue
+            self._matching.add(name)
             if wanted is None:
                 digests.pop(name, None)
             else:
@@ -138,6 +194,11 @@ class TargetBucket:
             self._receipt.settings = digests
             await self._client.set_metadata(self._path, self._encode_receipt())
         return is_complete
+
+    @property
+    def _lacks_block_for_policy(self) -> bool:
+        has_suspended_policy = self._source.is_policy_suspended and self._source.settings["policy"] is not None
+        return has_suspended_policy and "public-access-block" not in self._matching
 
     async def _read_settings(self) -> dict[str, Any]:
         """Return the settings in the form of ``SourceBucket.settings``."""

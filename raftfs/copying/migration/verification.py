@@ -53,7 +53,7 @@ class KeyVerifier:
                 digest = await _hash(content.data)
             except VERSION_ERRORS as error:
                 return error.detail
-            record = content.record or record
+            record = self._reader.with_skipped_acl(content.record or record, is_copy_public=copy.record.public)
             try:
                 is_data_equal = await _hash(await read_version(self._run.target, copy)) == digest
             except (errors.NotFound, errors.Pruned, errors.CorruptData, errors.ChunkUnavailable) as error:
