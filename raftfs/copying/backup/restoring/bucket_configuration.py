@@ -66,8 +66,8 @@ def _root_policy(configuration: Configuration) -> HistoryPolicyRecord | None:
 
 
 def describe_exposure(target: str, wanted: Configuration, backup: Configuration, cluster: Configuration) -> list[str]:
-    """Describe the cluster's public shares that would publish more of the bucket than was public. A share stays at its
-    path when the directory is deleted."""
+    """Describe the cluster's public shares that would publish more at and below ``target`` than was public. Before
+    data format 10, a share stays at its path when its bucket is deleted."""
     known = [*(wanted.public_shares or ()), *(one for one in backup.public_shares or () if one.path == paths.ROOT)]
     if ignores_public_acls(backup) and not ignores_public_acls(cluster):
         known = [one for one in known if not one.suspended]

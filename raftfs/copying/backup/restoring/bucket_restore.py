@@ -208,8 +208,9 @@ class BucketRestore:
         if self._with_locks:
             await run_in_thread(warn_of_compliance_mode, (line for history in self._histories() for line in history))
         await self._create_bucket()
+        await self._prepare_for_data(Configuration(buckets=self._configuration.buckets))  # directories can be public
         await self._restore_directories()
-        await self._prepare_for_data()
+        await self._prepare_for_data(self._configuration)
         await self._restore_current_files(Tally(report, self.size, self._files))
         await self._restore_histories()
         await self._count_versions()
@@ -248,10 +249,10 @@ class BucketRestore:
                     await writer.add_directory(line.record())
         return writer.totals.directories
 
-    async def _prepare_for_data(self) -> None:
+    async def _prepare_for_data(self, wanted: Configuration) -> None:
         """Notifications come last, because their receivers have seen these versions before."""
-        silent = [one.model_copy(update={"notifications": None}) for one in self._configuration.buckets or ()]
-        early = self._configuration.model_copy(update={"buckets": silent})
+        silent = [one.model_copy(update={"notifications": None}) for one in wanted.buckets or ()]
+        early = wanted.model_copy(update={"buckets": silent})
         rejected = Omissions()
         await prepare_for_data(self._client, early, rejected, replace=True)
         if rejected:  # versions might not last, or become public

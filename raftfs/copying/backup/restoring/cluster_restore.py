@@ -25,6 +25,7 @@ from raftfs.common.revisions import StoreRevision
 from raftfs.copying.backup.archive.contents import BackupContents
 from raftfs.copying.backup.archive.manifest import AbsentLine, DirectoryLine, FileLine, VersionLine
 from raftfs.copying.backup.progress_snapshots import UNFINISHED_RESTORE, UNFINISHED_SNAPSHOTS
+from raftfs.copying.backup.restoring.bucket_configuration import describe_exposure
 from raftfs.copying.backup.restoring.configuration_restore import (
     describe_paused_rules,
     describe_revived_access,
@@ -51,6 +52,7 @@ from raftfs.copying.backup.tree_comparison import (
     pair_with_cluster,
 )
 from raftfs.copying.portable.configuration import SECTIONS, select_sections
+from raftfs.copying.portable.configuration_reader import read_configuration
 from raftfs.copying.portable.configuration_writer import (
     prepare_for_data,
     skip_counters,
@@ -103,7 +105,7 @@ class ClusterRestore:
 
     async def inspect_cluster(self) -> bool:
         """Return False if the cluster has been in use, although nothing in it differs from the backup. Raises Conflict
-        if something does."""
+        if something does, or if a public share of the cluster would publish the restored files."""
         names = {one.name for one in await Snapshots(self._client).list()}
         self._is_unfinished = UNFINISHED_RESTORE in names
         await run_in_thread(self._index_current_entries)
@@ -133,10 +135,18 @@ class ClusterRestore:
         if conflicts.count:
             raise Conflict(f"the cluster is not empty: {conflicts}. Nothing was written", outcome="not_applied")
         self._is_empty = not has_files and not await self._has_versions_in(top_level)
+        if self._is_empty:
+            await self._require_no_other_shares()
         self._may_replay_snapshots = self._is_empty or (self._is_unfinished and UNFINISHED_SNAPSHOTS in names)
         info = self._contents.info
         is_complete = self.same == info.files + info.directories and not has_other_times
         return self._is_empty or self._is_unfinished or is_complete
+
+    async def _require_no_other_shares(self) -> None:
+        backup = self._contents.configuration
+        cluster = await read_configuration(self._client, Omissions(), ("settings", "public_shares"))
+        if obstacles := describe_exposure(paths.ROOT, backup, backup, cluster):
+            raise Conflict(f"{'; '.join(obstacles)}. Nothing was written", outcome="not_applied")
 
     def _index_current_entries(self) -> None:
         if self._contents.snapshots.bases:

@@ -12,6 +12,8 @@ from functools import partial
 from itertools import groupby
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftfs import limits
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.progress import Tally
@@ -53,14 +55,15 @@ class TreeReplay:
         """Create these snapshots, which are sorted by revision, without their locks. Then remove what the current tree
         lacks. Unless the cluster ``is_empty``, it can hold any mixture of the backup's trees."""
         previous = None
+        read: Callable[[], Iterable[EntryLine]]
         for revision, snapshots in groupby(missing, key=lambda one: one.revision):
             if previous is not None or not is_empty:
                 await self._remove_outdated_entries(previous, revision)
             if previous is None:
                 read = partial(self._contents.entries, revision)
-                await self._write(read, "replace", self._note_failure)
             else:
-                await self._write(partial(self._changed_entries, previous, revision), "replace", self._note_failure)
+                read = partial(self._changed_entries, previous, revision)
+            await self._write(partial(_without_public_flags, read), "replace", self._note_failure)
             await self._take_snapshots(list(snapshots))
             previous = revision
         if previous is not None or not is_empty:
@@ -107,7 +110,8 @@ class TreeReplay:
         async with new_writer() as writer:
             for line in read():
                 if isinstance(line, DirectoryLine):
-                    await writer.add_directory(line.record())
+                    # Its bucket has no public access block yet. The flag comes with the directory's final times.
+                    await writer.add_directory(replace(line.record(), public=False))
                     if buckets.is_bucket_path(line.path):
                         bucket_lines.append(line)
         await self._configure_buckets(bucket_lines)
@@ -153,3 +157,9 @@ class TreeReplay:
             for path in directories:
                 with suppress(NotADirectory, NotFound):
                     await self._client.rmdir(path)
+
+
+def _without_public_flags(read: Callable[[], Iterable[EntryLine]]) -> Iterator[EntryLine]:
+    """Clients can read a snapshot's tree while it is the current one, but its flags may have been revoked since."""
+    for line in read():
+        yield replace(line, public=False) if line.public else line
